@@ -29,9 +29,11 @@ import type { PartitionId } from "./topic-entry.ts";
 import type { Partition, TopicRow } from "./topic-table.ts";
 
 /** Rows of the index that are read and followed at once. */
-const ROWS_MAX = 64;
+const ROWS_MAX = 128;
 /** Rows that are closer than this are read together. */
 const GAP_BYTES_MAX = 64 * 1024;
+/** A longer run is divided, so that one part is verified while the next one is read. */
+const RUN_BYTES_MAX = 256 * 1024;
 /** Runs of rows that are read concurrently. */
 const RUNS_MAX = 8;
 
@@ -157,7 +159,7 @@ async function lastThat(
 /** Collects consecutive batches. */
 class Found {
   readonly batches: FoundBatch[] = [];
-  readonly maxBytes: number;
+  readonly #maxBytes: number;
   readonly #limitOffset: number;
   #bytes = 0;
   #next: number;
@@ -167,7 +169,7 @@ class Found {
   #removedTo: number | undefined;
 
   constructor(offset: number, { maxBytes, limitOffset }: ReadBatchesOptions) {
-    this.maxBytes = maxBytes;
+    this.#maxBytes = maxBytes;
     this.#limitOffset = limitOffset;
     this.#next = offset;
   }
@@ -175,6 +177,17 @@ class Found {
   /** The offset of the next record to find. */
   get next(): number {
     return this.#next;
+  }
+
+  get roomBytes(): number {
+    return this.#maxBytes - this.#bytes;
+  }
+
+  /** The offset at which the room ends, if further records are as large as those that were found. */
+  get expectedEnd(): number {
+    const [first] = this.batches;
+    if (first === undefined) return this.#next;
+    return this.#next + (this.roomBytes * (this.#next - first.from)) / this.#bytes;
   }
 
   /** Whether no more batches are wanted. */
@@ -212,7 +225,7 @@ class Found {
       return false;
     }
     const { length } = batch.batch;
-    const isTooMuch = this.batches.length > 0 && this.#bytes + length > this.maxBytes;
+    const isTooMuch = this.batches.length > 0 && this.#bytes + length > this.#maxBytes;
     if (isTooMuch || batch.from >= this.#limitOffset) {
       this.#isFull = true;
       return false;
@@ -220,7 +233,7 @@ class Found {
     this.batches.push(batch);
     this.#bytes += length;
     this.#next = batch.to;
-    this.#isFull = this.#next >= this.#limitOffset || this.#bytes >= this.maxBytes;
+    this.#isFull = this.#next >= this.#limitOffset || this.#bytes >= this.#maxBytes;
     return !this.#isFull;
   }
 
@@ -237,23 +250,32 @@ class Found {
 
 /** Adds the batches of a segment that its index leads to. */
 async function readSegment(segment: Segment, id: PartitionId, found: Found): Promise<void> {
-  // A short read needs one batch, so the others would be read in vain.
-  const runsMax = found.maxBytes < limits.indexIntervalBytes ? 1 : RUNS_MAX;
   for (;;) {
     const before = found.next;
     const rows = await segment.partRows(id, before, ROWS_MAX);
-    const runs = runsOf(rows, found.maxBytes);
-    for (let at = 0; at < runs.length; at += runsMax) {
-      const reads = runs.slice(at, at + runsMax).map((run) => readRun(segment, run, id));
+    for (let at = 0; at < rows.length;) {
+      const runs = runsOf(wantedOf(rows.slice(at), found)).slice(0, RUNS_MAX);
+      const reads = runs.map((run) => readRun(segment, run, id));
       for (const { batches, isDamaged } of await Promise.all(reads)) {
         for (const batch of batches) if (!found.take(batch)) return;
         if (!isDamaged) continue;
         found.noteDamage();
         return;
       }
+      for (const run of runs) at += run.length;
     }
     if (rows.length < ROWS_MAX || found.next === before) return;
   }
+}
+
+/**
+ * The first rows, as far as their batches probably fit; at least one. The index has no sizes. But
+ * the batches before a row are at most as large as its distance, and usually as large as those before.
+ */
+function wantedOf(rows: readonly PartRow[], { roomBytes, expectedEnd }: Found): readonly PartRow[] {
+  const end = (rows[0] as PartRow).position + roomBytes;
+  const count = rows.findIndex(({ position, offset }) => position >= end && offset >= expectedEnd);
+  return count < 0 ? rows : rows.slice(0, Math.max(1, count));
 }
 
 /**
@@ -281,13 +303,13 @@ function batchesIn(payload: Uint8Array, id: PartitionId, appendedAt: number): Fo
 }
 
 /** Rows that are read together. */
-function runsOf(rows: readonly PartRow[], maxBytes: number): PartRow[][] {
+function runsOf(rows: readonly PartRow[]): PartRow[][] {
   const runs: PartRow[][] = [];
   let run: PartRow[] = [];
   for (const row of rows) {
     const start = run[0]?.position ?? row.position;
     const gap = row.position - (run.at(-1)?.position ?? row.position);
-    if (gap > GAP_BYTES_MAX || row.position - start > maxBytes) {
+    if (gap > GAP_BYTES_MAX || row.position - start > RUN_BYTES_MAX) {
       runs.push(run);
       run = [];
     }
@@ -320,10 +342,11 @@ interface RunRead {
 function readRun(segment: Segment, run: readonly PartRow[], id: PartitionId): Promise<RunRead> {
   const first = (run[0] as PartRow).position;
   const last = (run.at(-1) as PartRow).position;
-  const chunkBytes = last - first + 2 * limits.indexIntervalBytes;
+  const chunkBytes = 2 * limits.indexIntervalBytes;
   return segment.withFile(async (file) => {
     const { sizeBytes } = segment;
     const window = new FileWindow(file, sizeBytes, chunkBytes);
+    await window.load(first, Math.max(0, Math.min(last + chunkBytes, sizeBytes) - first));
     const batches: FoundBatch[] = [];
     for (const [i, row] of run.entries()) {
       const rowEnd = row.position + limits.indexIntervalBytes;

@@ -5,9 +5,11 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { decodeBatch, encodeBatch, ENTRY_TYPE, putU32, stampBatch } from "../base/index.ts";
 import type { EntryType } from "../base/index.ts";
+import type { Disk } from "./disk.ts";
 import { encodeLogStart } from "./log-start.ts";
 import { Log } from "./log.ts";
 import type { LogOptions } from "./options.ts";
+import { realDisk } from "./real-disk.ts";
 import { encodeParts, encodeRemovals, encodeTopicChange } from "./topic-entry.ts";
 import type { TopicPart } from "./topic-entry.ts";
 import type { Partition, Topic } from "./topic-table.ts";
@@ -131,6 +133,43 @@ test("topics of all sizes are read from many segments, also after a clean stop",
     assert.equal((await valuesOf(again, "topic-39")).at(-1), "one more");
     await again.close();
   }));
+
+for (const { valueBytes, othersBytes } of [
+  { valueBytes: 1_000, othersBytes: 0 },
+  { valueBytes: 16_000, othersBytes: 0 },
+  { valueBytes: 100_000, othersBytes: 0 },
+  { valueBytes: 100_000, othersBytes: 300_000 },
+]) {
+  test(`batches of ${valueBytes} bytes, ${othersBytes} apart, are read from the disk about once`, () =>
+    withDirectory(async (directory) => {
+      let readBytes = 0;
+      const disk: Disk = {
+        ...realDisk,
+        async open(path, mode) {
+          const file = await realDisk.open(path, mode);
+          const read = file.read.bind(file);
+          file.read = (into, position) => {
+            readBytes += into.length;
+            return read(into, position);
+          };
+          return file;
+        },
+      };
+      await using log = await open(directory, { disk, segmentBytesMax: 64 * 1024 * 1024 });
+      raiseLevel(log);
+      const [wanted, other] = create(log, "orders", 2).partitions as [Partition, Partition];
+      const topicBytes = 4_000_000;
+      for (let bytes = 0; bytes < topicBytes; bytes += valueBytes) {
+        produce(log, [[wanted, ["x".repeat(valueBytes)]]]);
+        if (othersBytes > 0) produce(log, [[other, ["y".repeat(othersBytes)]]]);
+      }
+      await commit(log);
+      readBytes = 0;
+      const values = await valuesOf(log, "orders", 0, 512 * 1024);
+      assert.equal(values.length, topicBytes / valueBytes);
+      assert.ok(readBytes < 1.4 * topicBytes, `${readBytes} bytes were read for ${topicBytes}`);
+    }));
+}
 
 test("a log that was not closed has all topics, and so has one without its index files", () =>
   withDirectory(async (directory) => {
