@@ -5,6 +5,9 @@ export const NO_TOPIC_ID = "00000000-0000-0000-0000-000000000000";
 
 const HALF_DIGITS = 16;
 
+/** The hash is kept, because each Produce and Fetch request of current Kafka clients needs it. */
+let last: { readonly clusterId: string; readonly digits: string } | undefined;
+
 /**
  * The ids of topics for clients: the same on all servers, and different for each topic that was ever
  * created. The first half names the cluster, and the second half is the number of the topic, so no table is needed.
@@ -13,7 +16,11 @@ export class TopicIds {
   readonly #cluster: string;
 
   constructor(clusterId: string) {
-    this.#cluster = createHash("sha256").update(clusterId).digest("hex").slice(0, HALF_DIGITS);
+    if (last?.clusterId !== clusterId) {
+      const digits = createHash("sha256").update(clusterId).digest("hex").slice(0, HALF_DIGITS);
+      last = { clusterId, digits };
+    }
+    this.#cluster = last.digits;
   }
 
   /** The id of the topic with this number. */

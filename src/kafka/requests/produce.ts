@@ -43,7 +43,10 @@ export async function produce(
   const { acks, timeoutMs, transactionalId, topicData } = request;
   const refusal = refusalOf(call.version, acks, transactionalId);
   const access = call.access();
-  const timeout = AbortSignal.timeout(Math.max(0, timeoutMs));
+  // The timer of `AbortSignal.timeout` would stay after the answer, usually for 30 seconds.
+  const expiry = new AbortController();
+  const timer = setTimeout(() => expiry.abort(timedOut()), Math.max(0, timeoutMs)).unref();
+  const timeout = expiry.signal;
   // All appends start now, and in the order of the request.
   const answers = topicData.map(({ topicId, partitionData, ...named }) => {
     const topic = call.version < TOPIC_IDS_SINCE ? named.name : call.topicWithId(topicId);
@@ -57,6 +60,7 @@ export async function produce(
   for (const { partitions, ...topic } of answers) {
     responses.push({ ...topic, partitionResponses: await Promise.all(partitions) });
   }
+  clearTimeout(timer);
   if (acks !== NO_ANSWER) return { responses };
   const failed = responses
     .flatMap(({ partitionResponses }) => partitionResponses)
@@ -64,6 +68,10 @@ export async function produce(
   if (failed === undefined) return undefined;
   const reason = failed.errorMessage ?? `error ${failed.errorCode}`;
   throw new ProglogError("INVALID_ARGUMENT", `a batch with acks=0 was rejected: ${reason}`);
+}
+
+function timedOut(): DOMException {
+  return new DOMException("the timeout of the request has passed", "TimeoutError");
 }
 
 /** The partition, or the error code for the client. `topic` is undefined if no topic has the id. */
