@@ -8,7 +8,9 @@ export interface TopicRetentionRule {
   readonly retentionBytes: number;
 }
 
+/** As in Kafka, retention does not apply to a topic that is only compacted: each key must keep its value. */
 export function retentionOf(settings: TopicSettings): TopicRetentionRule {
+  if (settings["cleanup.policy"] === "compact") return { retentionMs: -1, retentionBytes: -1 };
   const { "retention.ms": ms = "-1", "retention.bytes": bytes = "-1" } = settings;
   return { retentionMs: Number(ms), retentionBytes: Number(bytes) };
 }

@@ -474,3 +474,33 @@ test("a topic without new records expires as a whole, unless the clock is wrong"
       [[idle?.topicId, 2]],
     );
   }));
+
+test("retention removes nothing of a topic whose cleanup.policy is only compact", () =>
+  withDirectory(async (directory) => {
+    const now = 1_800_000_000_000;
+    const clock = { now: () => now, monotonic: () => 0, after: () => () => undefined };
+    await using log = await open(directory, { clock });
+    raiseLevel(log);
+    for (const [name, policy] of Object.entries({ table: "compact", window: "compact,delete" })) {
+      const settings = { "retention.ms": "1000", "retention.bytes": "1", "cleanup.policy": policy };
+      put(
+        log,
+        ENTRY_TYPE.topic,
+        encodeTopicChange({ kind: "create", name, partitions: 1, settings }),
+      );
+    }
+    const partitions = [...log.topics.all].flatMap((topic) => topic.partitions);
+    for (let round = 0; round < 4; round++) {
+      produce(
+        log,
+        partitions.map((each) => [each, ["x".repeat(10_000)]]),
+        now - 3000,
+      );
+      await commit(log);
+    }
+    const removals = await log.planTopicRemovals(now);
+    assert.deepEqual(
+      removals.map(({ topicId }) => log.topics.withId(topicId)?.name),
+      ["window"],
+    );
+  }));
