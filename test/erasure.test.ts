@@ -53,6 +53,11 @@ for (const name of ["default", "people"]) {
     await topic.produce({ value: "d" });
     assert.deepEqual(await waiting, ["a", "secret", "c", "d"]);
     assert.equal((await topic.offsets()).next, 4);
+
+    // A range can begin with deleted records.
+    await operator.ask("DeleteBefore", { offset: 2 });
+    await operator.ask("EraseRecords", { from: 0, to: 3 });
+    assert.equal((await topic.read(2)).value, null);
   });
 }
 

@@ -78,8 +78,8 @@ export abstract class EmbeddedRecords {
    * Erases the content of the records from `from` up to but not including `to`, for good. They keep
    * their offsets and times, and have neither key nor value nor headers. Without `to`, erases one
    * record. When it resolves, no reader gets the content any more. It leaves the disk in the background
-   * while the log is open, or by `reclaim()`. Throws `OFFSET_OUT_OF_RANGE` for records that do
-   * not exist, and `RESOURCE_EXHAUSTED` above `limits.erasedRangesMax` ranges.
+   * while the log is open, or by `reclaim()`. Throws `OFFSET_OUT_OF_RANGE` for records that were
+   * never appended, and `RESOURCE_EXHAUSTED` above `limits.erasedRangesMax` ranges.
    */
   abstract erase(from: number, to?: number): Promise<void>;
 

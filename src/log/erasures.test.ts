@@ -199,3 +199,27 @@ test("an erasure survives a truncation that removes the first entry about topics
   await log.engine.reclaim();
   assert.equal(timesOnDisk(directory, "secret"), 0);
 });
+
+for (const name of ["default", "people"]) {
+  test(`deleted records of ${name} are erased where they are still on the disk`, async (t) => {
+    const directory = makeFolder(t);
+    const options = { freeBytesMin: 0, reclaimBytesPerSecond: 0, segmentBytesMax: 16 * 1024 };
+    await using log = await openLog(directory, options);
+    const topic = log.topic(name);
+    // The segments of the first records are deleted as a whole.
+    for (let n = 0; n < 8; n++) await topic.append([{ value: new Uint8Array(9_000) }]);
+    for (let n = 0; n < 8; n++) {
+      await log.topic("kept").append([{ value: new Uint8Array(5_000) }]);
+      await topic.append([{ value: bytes("secret") }]);
+    }
+    await topic.append([{ value: bytes("a") }]);
+    await topic.truncateFront(16);
+    await log.engine.reclaim();
+    assert.ok(timesOnDisk(directory, "secret") > 0);
+    await topic.erase(0, 16);
+    await log.engine.reclaim();
+    assert.equal(timesOnDisk(directory, "secret"), 0);
+    assert.equal(log.engine.reclaimStatus.pendingErasures, 0);
+    assert.deepEqual(await valuesOf(topic), ["a"]);
+  });
+}

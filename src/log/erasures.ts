@@ -165,8 +165,8 @@ function covers(range: OffsetRange, { from, to }: OffsetRange): boolean {
 }
 
 /**
- * Throws `OFFSET_OUT_OF_RANGE` unless all records of a range can be read, and `RESOURCE_EXHAUSTED` if
- * there are too many ranges already.
+ * Throws `OFFSET_OUT_OF_RANGE` if a range ends behind the last record, and `RESOURCE_EXHAUSTED` if
+ * there are too many ranges already. Deleted records can be erased, because they may still be on the disk.
  */
 export function checkErasure(
   records: { readonly lowestOffset: number; readonly highWatermark: number },
@@ -190,9 +190,7 @@ export function checkErasure(
     const message = `at most ${limits.batchRecordsMax} records can be erased at once, not ${to - from}`;
     throw new ProglogError("INVALID_ARGUMENT", message);
   }
-  const outside = from < lowestOffset ? from : to - 1;
-  if (from < lowestOffset || to > highWatermark)
-    throw offsetOutOfRange(outside, { lowestOffset, highWatermark });
+  if (to > highWatermark) throw offsetOutOfRange(to - 1, { lowestOffset, highWatermark });
   if (erasures.countWith(erasure) <= limits.erasedRangesMax) return;
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",

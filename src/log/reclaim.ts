@@ -192,9 +192,11 @@ export class Reclaim {
     if (segment === segments.active) await endSegment();
     const next = segments.after(segment);
     if (next === undefined || next.firstIndex > committed.index + 1) return false;
-    if (!this.#hasRoomFor(segment.sizeBytes) || !(await this.#rewriteErased(segment, pause))) {
+    if (!this.#hasRoomFor(segment.sizeBytes)) {
+      const reason = `erasing records in ${segment.path("log")} needs ${segment.sizeBytes} free bytes above the reserve: free some space`;
+      options.observer.log("warn", "log.rewrite-failed", { reason });
       erased.failed(segment);
-    }
+    } else if (!(await this.#rewriteErased(segment, pause))) erased.failed(segment);
     return true;
   }
 

@@ -446,7 +446,7 @@ export class Replica implements AsyncDisposable {
   /**
    * Erases the content of records for good; see `EraseRecords` of the protocol. Tries it first,
    * because each server has to be able to do it. Rejects with `UNKNOWN_LOG`, with `OFFSET_OUT_OF_RANGE` unless all of the records
-   * can be read, and with `UNSUPPORTED_COMPRESSION` if this version of Node cannot decompress them.
+   * were appended, and with `UNSUPPORTED_COMPRESSION` if this version of Node cannot decompress them.
    */
   async eraseRecords(of: TopicPartition, range: OffsetRange): Promise<void> {
     const { log } = this.#options;
@@ -457,7 +457,7 @@ export class Replica implements AsyncDisposable {
     const { topicId, partition: number } = partition ?? DEFAULT_PARTITION;
     const erasure = { topicId, partition: number, ...range };
     checkErasure(records, erasure, log.topics.erasures);
-    for (let { from } = range; from < range.to;) {
+    for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
       const options = { maxBytes: limits.readChunkBytes, limitOffset: range.to };
       const batches = await records.readBatches(from, options);
       for (const batch of batches) {
