@@ -5,6 +5,19 @@ import { nearest } from "./nearest.ts";
 /** The topic that every log has. Calls that name no topic mean it. */
 export const DEFAULT_TOPIC = "default";
 
+/** The topic with the state of consumer groups. Only their coordinator changes it. */
+export const GROUPS_TOPIC = "__proglog_groups";
+
+/** Throws `INVALID_ARGUMENT` for a topic that clients must not change. */
+export function checkNotInternal(topic: string): void {
+  if (topic !== GROUPS_TOPIC) return;
+  throw new ProglogError(
+    "INVALID_ARGUMENT",
+    `clients cannot change "${topic}", where the server stores consumer groups: use proglog group`,
+    { notAppended: true },
+  );
+}
+
 /** Settings by name, with Kafka's names. Both are texts. */
 export type TopicSettings = Readonly<Record<string, string>>;
 

@@ -112,3 +112,32 @@ test("mirror copies one topic, and creates it", async () => {
   assert.equal(await cli(to.address, ["consume", "--topic", "orders"]), "a\nb\n");
   assert.equal(await cli(to.address, ["consume"]), "");
 });
+
+test("clients can read the topic of consumer groups, and only delete it by force", async () => {
+  await using server = await startTestServer({ settings: { kafkaPort: 0 } });
+  const topic = "__proglog_groups";
+  const to = { topic, partition: 0, create: true };
+  await server.agent.commitLog.append({ value: Buffer.from("a") }, { to });
+  for (const command of [
+    "produce --value b --topic",
+    "topic set --retention 1s",
+    "topic create",
+    "topic delete",
+    "cluster erase 0 --topic",
+    "cluster delete-before 1 --topic",
+  ]) {
+    const { code, stderr } = await runCli([
+      ...command.split(" "),
+      topic,
+      "--address",
+      server.address,
+    ]);
+    assert.equal(code, 1, command);
+    assert.match(stderr, /consumer groups: .*proglog group/, command);
+  }
+  const url = `http://${server.address}/v1/records?topic=${topic}`;
+  const answer = await fetch(url, { method: "POST", body: '{"value":"b"}' });
+  assert.match(await answer.text(), /clients cannot change/);
+  assert.equal(await cli(server.address, ["consume", "--topic", topic]), "a\n");
+  assert.match(await cli(server.address, ["topic", "delete", topic, "--force"]), /was deleted/);
+});

@@ -1,4 +1,4 @@
-import { limits, ProglogError } from "../base/index.ts";
+import { GROUPS_TOPIC, limits, ProglogError } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { Groups } from "../groups/index.ts";
 import type {
@@ -10,7 +10,7 @@ import type {
   ListedGroup,
 } from "../groups/index.ts";
 import type { ClusterCommitLog, ClusterControl } from "../server/index.ts";
-import { GroupLog, GROUPS_TOPIC } from "./group-log.ts";
+import { GroupLog } from "./group-log.ts";
 
 export interface CoordinatorOptions {
   readonly log: ClusterCommitLog;

@@ -1,12 +1,17 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { batchEndOffset, concatBytes, limits, ProglogError, RecordCursor } from "../base/index.ts";
+import {
+  batchEndOffset,
+  concatBytes,
+  GROUPS_TOPIC,
+  limits,
+  ProglogError,
+  RecordCursor,
+} from "../base/index.ts";
 import type { AppendAnswer, AppendStream, AppendTarget, Observer } from "../base/index.ts";
 import { GroupTable } from "../groups/index.ts";
 import type { AppliedEntry } from "../groups/index.ts";
 import type { ClusterCommitLog } from "../server/index.ts";
 
-/** The topic with the state of consumer groups. Kafka's clients see it as an internal one. */
-export const GROUPS_TOPIC = "__proglog_groups";
 /** Topics have the index of the entry that created them. */
 export const DEFAULT_TOPIC_ID = 0;
 const TO: AppendTarget = { topic: GROUPS_TOPIC, partition: 0, create: true };
@@ -108,7 +113,7 @@ export class GroupLog {
     await this.#options.deleteBefore(from).catch(() => undefined);
   }
 
-  /** Other programs can write to the topic. What they have written is no entry. */
+  /** A program with an embedded log or server can write to the topic. Its records are no entries. */
   #apply(entry: AppliedEntry): void {
     try {
       this.table.apply(entry);

@@ -1,6 +1,7 @@
 import type { handleUnaryCall } from "@grpc/grpc-js";
 import { CONTROL_CODECS } from "../api/index.ts";
 import type { ControlCodec, ControlMethodName, ControlMethods } from "../api/index.ts";
+import { checkNotInternal } from "../base/index.ts";
 import type { Observer, ProglogError } from "../base/index.ts";
 import { checkLogName, statusWith, unary } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
@@ -71,7 +72,12 @@ export class ClusterService {
       if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;
       const request = decodeRequest(bytes);
       // Records and retention of a topic are its own; all other operations are about the whole log.
-      if (!OF_A_TOPIC.has(name)) checkLogName(this.#log, request.log);
+      if (OF_A_TOPIC.has(name)) checkNotInternal(request.log);
+      else checkLogName(this.#log, request.log);
+      // Deleting an internal topic is allowed, because nothing else helps if it is damaged.
+      if (name === "CreateTopic" || name === "SetTopic") {
+        checkNotInternal((request as ControlMethods["SetTopic"]["request"]).name);
+      }
       return encodeResponse(await this.#control.ask(name, request));
     });
   }

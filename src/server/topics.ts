@@ -6,6 +6,7 @@ import type {
   TopicPage,
 } from "../api/index.ts";
 import {
+  checkNotInternal,
   DEFAULT_TOPIC,
   limits,
   ProglogError,
@@ -23,9 +24,20 @@ export type Access = Pick<TopicAccess, "allows" | "check"> | undefined;
 
 /**
  * The partition for an append; undefined for `default`. The leader finds out whether the topic exists.
- * Throws `PERMISSION_DENIED`, and `UNKNOWN_LOG` for another partition of `default`.
+ * Throws like `partitionOf`, and `INVALID_ARGUMENT` for an internal topic.
  */
 export function targetOf(
+  log: CommitLog,
+  request: RequestedTarget,
+  access: Access,
+): AppendTarget | undefined {
+  const to = partitionOf(log, request, access);
+  checkNotInternal(request.log);
+  return to;
+}
+
+/** Throws `PERMISSION_DENIED`, and `UNKNOWN_LOG` for another partition of `default`. */
+function partitionOf(
   log: CommitLog,
   request: RequestedTarget,
   access: Access,
@@ -43,7 +55,7 @@ export function targetOf(
 /**
  * The readers of the partition that a request names. Returns a promise if this server must first
  * catch up: for a linearizable request, and if it does not know the topic, or only an earlier one
- * with its name. Throws or rejects like `targetOf`, and if another topic has the name now.
+ * with its name. Throws or rejects like `partitionOf`, and if another topic has the name now.
  */
 export function tailsOf(
   tails: Tails,
@@ -51,7 +63,7 @@ export function tailsOf(
   access: Access,
   signal: () => AbortSignal,
 ): Tails | Promise<Tails> {
-  const to = targetOf(tails.log, request, access);
+  const to = partitionOf(tails.log, request, access);
   // The topic that this server knows may have been deleted and created again.
   if (request.linearizable === true) return findTails(tails, to, request, signal);
   if (to === undefined) return tails;

@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from "commander";
 import type { Command } from "commander";
-import { ProglogError, retentionOf } from "../../base/index.ts";
+import { GROUPS_TOPIC, ProglogError, retentionOf } from "../../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../../client/index.ts";
 import { addressOf, connectTo, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
 import { counted } from "../counted.ts";
@@ -65,12 +65,18 @@ export function define(command: Command, run: Run): void {
   addSettings(set, "new number of partitions; it cannot decrease");
 
   add("delete", "delete a topic with all its records", async (context, options, name) => {
+    if (name === GROUPS_TOPIC && options.force !== true) {
+      const message = `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
+      throw new ProglogError("INVALID_ARGUMENT", message);
+    }
     await using cluster = clientOf(context, options);
     const { signal, json, out } = context;
     await cluster.ask("DeleteTopic", { name }, { signal });
     if (json) out.json({ deleted: name });
     else out.line(`${name} was deleted`);
-  }).argument("<name>", "name of the topic", topicName);
+  })
+    .argument("<name>", "name of the topic", topicName)
+    .option("--force", "also if it has the state of consumer groups");
 
   add("list", "list the topics, except default", async (context, options, prefix) => {
     const { signal, json, out } = context;

@@ -1,11 +1,10 @@
-import { DEFAULT_TOPIC, isTopicName, ProglogError } from "../../base/index.ts";
+import { DEFAULT_TOPIC, GROUPS_TOPIC, isTopicName, ProglogError } from "../../base/index.ts";
 import { NO_TOPIC_ID } from "../../server/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { Brokers } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
-import { GROUPS_TOPIC } from "../group-log.ts";
 import type { METADATA } from "../messages/index.ts";
 import { answerEach, topicNamed } from "./elements.ts";
 

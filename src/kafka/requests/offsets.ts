@@ -66,7 +66,8 @@ async function find(log: CommitLog, timestamp: number, signal: AbortSignal): Pro
  * The log knows when records were appended, and clients ask for the time in the record, which is
  * earlier, unless the producer's clock is ahead. So the search begins a little before the first record that was appended at or after the time, and goes on
  * by the newest time in the header of each batch. After `limits.kafkaSearchBytesMax` without a result,
- * it answers the offset that it has reached: consumers may read too much, but miss nothing.
+ * it answers the offset that it has reached: consumers may read too much. They miss only records whose
+ * time is more than `limits.kafkaClockAheadMs` after their append.
  */
 async function atTime(log: CommitLog, timestamp: number, signal: AbortSignal): Promise<Found> {
   let next = await log.offsetAtTime(timestamp - limits.kafkaClockAheadMs, signal);

@@ -6,6 +6,7 @@ import {
   BATCH_PREFIX_BYTES,
   batchCodec,
   checkBatchChecksum,
+  GROUPS_TOPIC,
   limits,
   ProglogError,
   readBatchHeader,
@@ -14,7 +15,6 @@ import type { CommitLog, TopicAccess } from "../../server/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
-import { GROUPS_TOPIC } from "../group-log.ts";
 import type { INIT_PRODUCER_ID, PRODUCE } from "../messages/index.ts";
 
 type Topics = ResponseOf<typeof PRODUCE>["responses"];

@@ -1,9 +1,8 @@
 /** What changes of topics and of their settings share: the checks, with the error codes of Kafka. */
-import { checkTopicSettings, ProglogError } from "../../base/index.ts";
+import { checkTopicSettings, GROUPS_TOPIC, ProglogError } from "../../base/index.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
-import { GROUPS_TOPIC } from "../group-log.ts";
 import { configProblem } from "../topic-configs.ts";
 import { answerEach } from "./elements.ts";
 

@@ -1,6 +1,7 @@
 import {
   checkPartitionCount,
   checkTopicName,
+  GROUPS_TOPIC,
   isTopicName,
   ProglogError,
   unknownTopic,
@@ -8,7 +9,6 @@ import {
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
-import { GROUPS_TOPIC } from "../group-log.ts";
 import type {
   CREATE_PARTITIONS,
   CREATE_TOPICS,
