@@ -79,6 +79,7 @@ export class Coordinator {
       const number = ++this.#lastRequest;
       this.#replies.set(number, resolve as (reply: GroupReply) => void);
       const numbered = { ...request, request: number } as unknown as GroupRequest;
+      if (numbered.kind === "commit") this.#log?.makeRoom();
       this.#carryOut(this.#groups.handle(groupId, numbered, this.#nowMs));
     });
   }

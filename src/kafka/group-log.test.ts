@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GROUPS_TOPIC, limits } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
+import { ClusterClient } from "../client/index.ts";
 import { encodeOffsetsEntry } from "../groups/entry-codec.ts";
 import { startTestServer } from "../testing/index.ts";
 import type { TestServer } from "../testing/index.ts";
@@ -73,4 +74,25 @@ test("records that are no entries do not stop the coordinator", async () => {
   assert.deepEqual(events, ["kafka.group-entry-ignored"]);
   await next.append(committed("a", 2));
   assert.deepEqual(offsetsOf(await openLog(server)), { a: 2 });
+});
+
+test("a full table has room again when a topic with offsets is deleted", async () => {
+  await using server = await start();
+  await using cluster = new ClusterClient(server.address);
+  await cluster.ask("CreateTopic", { name: "old", partitions: 1, settings: {} });
+  const [{ id: topicId } = assert.fail()] = server.agent.commitLog.topics();
+  const log = await openLog(server);
+  await log.append(committed("kept", 7));
+  const metadata = "x".repeat(limits.groupOffsetTextBytesMax);
+  const change = { ...DEFAULT_TOPIC, topicId, offset: 1, metadata };
+  const length = Math.ceil(limits.groupOffsetsBytesMax / metadata.length);
+  await Promise.all(
+    Array.from({ length }, (_, n) => log.append(encodeOffsetsEntry(`g${n}`, [change], 1))),
+  );
+  log.makeRoom();
+  assert.equal(log.table.hasRoom, false);
+  await cluster.ask("DeleteTopic", { name: "old" });
+  log.makeRoom();
+  assert.equal(log.table.hasRoom, true);
+  assert.equal(offsetsOf(log)["kept"], 7);
 });

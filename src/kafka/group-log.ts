@@ -55,6 +55,8 @@ export class GroupLog {
   #bytesSinceTable = 0;
   #inFlight = 0;
   #hasIgnored = false;
+  /** The ids of the topics with offsets, while the table is full and accepts no others. */
+  #topicsWhileFull: readonly number[] | undefined;
   /** After a failed append, later ones are refused, and nothing is sent again by itself. */
   #stream: AppendStream = {};
 
@@ -92,8 +94,11 @@ export class GroupLog {
    */
   async append(payload: Uint8Array): Promise<void> {
     const { baseOffset, timestampMs } = await this.#write(payload);
+    const bytesBefore = this.table.bytes;
     this.#apply({ payload, appendedAt: timestampMs });
     this.#applied = baseOffset + 1;
+    // The entry may have added a topic.
+    if (this.table.bytes > bytesBefore) this.#topicsWhileFull = undefined;
   }
 
   /** Appends the whole table and deletes the entries that it has. Rejects like `append`. */
@@ -111,6 +116,12 @@ export class GroupLog {
     await Promise.all(writes);
     // Otherwise, the next table deletes them.
     await this.#options.deleteBefore(from).catch(() => undefined);
+  }
+
+  /** Call this before a commit. If the table is full, removes the offsets of deleted topics. */
+  makeRoom(): void {
+    if (this.table.hasRoom || this.#topicsWhileFull?.every((id) => this.#exists(id))) return;
+    this.#topicsWhileFull = this.#forgetDeletedTopics();
   }
 
   /** A program with an embedded log or server can write to the topic. Its records are no entries. */
@@ -145,17 +156,18 @@ export class GroupLog {
     }
   }
 
-  /** Offsets of a deleted topic mean nothing to a new one, which has another id. */
-  #forgetDeletedTopics(): void {
-    const known = new Set([DEFAULT_TOPIC_ID]);
-    for (const { id } of this.#options.log.topics()) known.add(id);
-    const deleted = new Set<number>();
+  /** Offsets of a deleted topic mean nothing to a new one, which has another id. Returns the other ids. */
+  #forgetDeletedTopics(): number[] {
+    const used = new Set<number>();
     for (const groupId of this.table.groupIds) {
-      for (const { topicId } of this.table.offsets(groupId)) {
-        if (!known.has(topicId)) deleted.add(topicId);
-      }
+      for (const { topicId } of this.table.offsets(groupId)) used.add(topicId);
     }
-    for (const topicId of deleted) this.table.deleteTopic(topicId);
+    for (const topicId of used) if (!this.#exists(topicId)) this.table.deleteTopic(topicId);
+    return [...used].filter((topicId) => this.#exists(topicId));
+  }
+
+  #exists(topicId: number): boolean {
+    return topicId === DEFAULT_TOPIC_ID || this.#options.log.topicWithId(topicId) !== undefined;
   }
 }
 
