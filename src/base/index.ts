@@ -76,6 +76,7 @@ export {
   splitBatches,
   stampBatch,
 } from "./record-batch.ts";
+export { encodeTexts } from "./record-texts.ts";
 export { readable, type ValueReader } from "./record-value.ts";
 export * from "./servers.ts";
 export * from "./text.ts";

@@ -1,15 +1,14 @@
-import { types } from "node:util";
 import type { RequestedTarget } from "../api/index.ts";
 import {
   checkRecord,
   checkTopicName,
-  isBytes,
+  encodeTexts,
   ProglogError,
-  type RecordHeader,
   type RecordInput,
 } from "../base/index.ts";
 import { notSent } from "./not-sent.ts";
 import type { RecordsOptions } from "./options.ts";
+import { warnOnce } from "./warnings.ts";
 
 /** The record to append, as bytes. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
 export function checkAppend(
@@ -26,78 +25,15 @@ export function checkAppend(
   return record;
 }
 
-/**
- * Encodes the record's strings as UTF-8. Returns the same object if there are none. Throws
- * `INVALID_ARGUMENT`.
- */
+const utf8 = (text: string): Uint8Array => Buffer.from(text);
+
+/** The record with bytes in place of its strings. Throws `INVALID_ARGUMENT`. */
 export function inBytes(record: RecordInput<string | Uint8Array>): RecordInput {
-  checkShape(record);
-  const { value, key, headers, timestampMs } = record;
-  const hasText =
-    isText(value, "value") ||
-    (key !== undefined && isText(key, "key")) ||
-    headers?.some((header) => isText(header.value, "header"));
-  if (hasText !== true) return record as RecordInput;
-  return {
-    value: toBytes(value, "value"),
-    key: key === undefined ? undefined : toBytes(key, "key"),
-    headers: headers?.map((header) => ({
-      key: header.key,
-      value: toBytes(header.value, "header"),
-    })),
-    timestampMs,
-  };
-}
-
-function isText(field: string | Uint8Array | null, name: string): field is string {
-  if (typeof field === "string") return true;
-  if (isBytes(field)) return false;
-  const message = `a record's ${name} must be a string, a Uint8Array or null, not ${kindOf(field)}`;
-  throw notSent(invalid(message));
-}
-
-/** Names the type of the value, and the conversion to bytes or a string. */
-function kindOf(field: unknown): string {
-  if (typeof field !== "object") return typeof field;
-  if (types.isPromise(field)) return "a Promise: await it";
-  if (types.isAnyArrayBuffer(field)) return "an ArrayBuffer: pass new Uint8Array(buffer)";
-  if (ArrayBuffer.isView(field)) {
-    return `a ${field.constructor.name}: pass new Uint8Array(view.buffer, view.byteOffset, view.byteLength)`;
-  }
-  return "an object: convert it with JSON.stringify()";
-}
-
-/** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
-const LONE_SURROGATE = /\p{Surrogate}/u;
-
-function toBytes(field: string | Uint8Array | null, name: string): Uint8Array | null {
-  if (!isText(field, name)) return field;
-  const bytes = Buffer.from(field);
-  if (bytes.length === field.length || !LONE_SURROGATE.test(field)) return bytes;
-  const message = `a record's ${name} has an unpaired surrogate: the text was cut within a character`;
-  throw notSent(invalid(message));
-}
-
-/** Throws `INVALID_ARGUMENT` for a value of another shape, which JavaScript programs can pass. */
-function checkShape(record: unknown): void {
-  if (typeof record !== "object" || record === null) {
-    throw notSent(invalid(`a record must be an object like { value }, not ${wordFor(record)}`));
-  }
-  const { headers } = record as { readonly headers?: unknown };
-  if (headers === undefined) return;
-  if (!Array.isArray(headers) || !headers.every(isHeader)) {
-    throw notSent(
-      invalid("a record's headers must be an array of { key, value }, each key a string"),
-    );
-  }
-}
-
-function isHeader(header: unknown): boolean {
-  return typeof (header as Partial<RecordHeader> | null | undefined)?.key === "string";
-}
-
-function wordFor(value: unknown): string {
-  return value === null ? "null" : typeof value;
+  const encoded = encodeTexts(record, utf8);
+  // Kafka's clients have this field. It is no error, because version 0.1.0 ignored it.
+  if ("topic" in record)
+    warnOnce('the field "topic" of a record is ignored: use client.topic(name)');
+  return encoded;
 }
 
 /** Throws `INVALID_ARGUMENT` unless the value is a safe integer from 0 on. */

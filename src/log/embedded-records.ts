@@ -69,7 +69,9 @@ export abstract class EmbeddedRecords {
    * appended. Throws `INVALID_ARGUMENT` (also for an empty array), `RECORD_TOO_LARGE`,
    * `BATCH_TOO_LARGE`, `RESOURCE_EXHAUSTED` (disk full) and `STORAGE_FAILED`.
    */
-  abstract append(records: readonly RecordInput[]): Promise<{ readonly baseOffset: number }>;
+  abstract append(
+    records: readonly RecordInput<string | Uint8Array>[],
+  ): Promise<{ readonly baseOffset: number }>;
 
   /** Hides the records below an offset, and deletes the segments that are completely below it. */
   abstract truncateFront(offset: number): Promise<void>;

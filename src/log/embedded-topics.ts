@@ -215,7 +215,9 @@ class TopicRecords extends EmbeddedRecords {
     this.#of = of;
   }
 
-  append(records: readonly RecordInput[]): Promise<{ readonly baseOffset: number }> {
+  append(
+    records: readonly RecordInput<string | Uint8Array>[],
+  ): Promise<{ readonly baseOffset: number }> {
     return this.#writer.append(records, (batch, appendedAt) => {
       const { topicId, partition, nextOffset: baseOffset } = this.#topics.partitionFor(this.#of);
       stampBatch(batch, baseOffset, this.#writer.log.hardState.term);

@@ -1,7 +1,9 @@
-import { encodeBatch, ProglogError } from "../base/index.ts";
+import { encodeBatch, encodeTexts, ProglogError } from "../base/index.ts";
 import type { Clock, EntryType, RecordInput } from "../base/index.ts";
 import { nextAppendedAt } from "./clocks.ts";
 import type { Log } from "./log.ts";
+
+const utf8 = (text: string): Uint8Array => Buffer.from(text);
 
 /**
  * Orders the changes of an embedded log. Appends run concurrently and share an fsync. Changes of the
@@ -32,15 +34,16 @@ export class EmbeddedWriter {
 
   /** Passes the records as one batch to `place`, which puts them into an entry, and syncs it. */
   async append<T>(
-    records: readonly RecordInput[],
+    records: readonly RecordInput<string | Uint8Array>[],
     place: (batch: Uint8Array, nowMs: number) => T,
   ): Promise<T> {
     if (records.length === 0) {
       throw new ProglogError("INVALID_ARGUMENT", "an append needs at least one record");
     }
+    const encoded = records.map((record) => encodeTexts(record, utf8));
     return this.write(() => {
       const nowMs = this.#nextTime();
-      return place(encodeBatch(records, { nowMs }), nowMs);
+      return place(encodeBatch(encoded, { nowMs }), nowMs);
     });
   }
 

@@ -185,7 +185,9 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
     return this.#topics.delete(name);
   }
 
-  append(records: readonly RecordInput[]): Promise<{ readonly baseOffset: number }> {
+  append(
+    records: readonly RecordInput<string | Uint8Array>[],
+  ): Promise<{ readonly baseOffset: number }> {
     return this.#writer.append(records, (batch, appendedAt) => {
       const baseOffset = this.#log.nextOffset;
       stampBatch(batch, baseOffset, this.#log.hardState.term);
