@@ -65,6 +65,9 @@ test("topic set rejects a call without a change, and the topic default", async (
   assert.match(ofDefault.stderr, /`proglog cluster set` changes its retention/);
   const unit = await runCli(["topic", "set", "orders", "--retention", "1x", ...address]);
   assert.match(unit.stderr, /'1x' is invalid\. It is not a duration: /);
+  const bare = await runCli(["topic", "set", "orders", "--retention", "30", ...address]);
+  assert.match(bare.stderr, /'30' is invalid\. It needs a unit/);
+  await cli(server.address, ["topic", "set", "orders", "--retention", "0"]);
 });
 
 test("the server logs the settings that an operator gives a topic", async () => {

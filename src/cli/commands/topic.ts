@@ -109,7 +109,7 @@ function addSettings(command: Command, partitions: string): void {
     .option(
       "--retention <duration>",
       "remove records that are older than this, like 7d; 0: keep them for ever",
-      setting("retentionMs"),
+      withUnit,
     )
     .option(
       "--retention-bytes <size>",
@@ -121,6 +121,15 @@ function addSettings(command: Command, partitions: string): void {
       "a setting with Kafka's name; can be repeated; an empty value removes it",
       pair,
     );
+}
+
+/** A number alone would mean milliseconds, so `30` instead of `30d` would delete all records. */
+function withUnit(text: string): number {
+  const ms = setting("retentionMs")(text);
+  if (Number(text) !== 0 && !/[a-z]/.test(text)) {
+    throw new InvalidArgumentError("It needs a unit: ms, s, m, h, d or w.");
+  }
+  return ms;
 }
 
 function pair(text: string, before: TopicSettings = {}): TopicSettings {
