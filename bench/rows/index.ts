@@ -29,6 +29,7 @@ export type RowName =
   | "many-tails"
   | "topics-produce"
   | "topics-read"
+  | "topics-open"
   | "topics-tails"
   | "topics-many"
   | "topics-reclaim"
@@ -141,6 +142,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "a small topic in 1 GB and (--full) 10 GB of others, against reads of the files",
     load: () => import("./topics-read.ts"),
     minutesMax: 10,
+  },
+  "topics-open": {
+    title: "opening 1 GB or (--full) 10 GB with 10,000 topics, against a log without topics",
+    load: () => import("./topics-open.ts"),
+    minutesMax: 15,
   },
   "topics-tails": {
     title: "the server's event loop while 10,000 streams follow a topic each",

@@ -20,16 +20,25 @@ async function open({ fsync }: { fsync: boolean }): Promise<{ ms: number; reside
   return { ms: performance.now() - startMs, residentMB: residentMB(process.pid) };
 }
 
+interface Filling {
+  readonly bytes: number;
+  readonly batchRecords: number;
+  /** The batches go to this many topics in turn; 0: to `default`. */
+  readonly topics?: number;
+}
+
 /** Appends until the log has grown by this number of bytes. A few batches share an fsync. */
-async function fill({ bytes, batchRecords }: { bytes: number; batchRecords: number }) {
+async function fill({ bytes, batchRecords, topics = 0 }: Filling) {
   const lanes = Math.max(4, Math.round(5_000 / batchRecords));
   const end = opened().engine.sizeBytes + bytes;
   let next = opened().nextOffset;
+  let batches = 0;
   const lane = async (): Promise<void> => {
     while (opened().engine.sizeBytes < end) {
       const values = Array.from({ length: batchRecords }, (_, n) => ({ value: valueOf(next + n) }));
       next += batchRecords;
-      await opened().append(values);
+      const to = topics === 0 ? opened() : opened().topic(`topic-${batches++ % topics}`);
+      await to.append(values);
     }
   };
   await Promise.all(Array.from({ length: lanes }, lane));
