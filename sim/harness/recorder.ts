@@ -54,10 +54,29 @@ export class Recorder {
         known.set(operation.offset, operation.value);
       }
     }
-    return [...known].flatMap(([offset, value]) => {
-      const [producer, sequence] = value.split("#");
-      if (producer === undefined || sequence === undefined) return [];
-      return [{ producer, sequence: Number(sequence), offset }];
-    });
+    const unanswered = new Set(
+      this.operations.flatMap((each) =>
+        each.kind === "append" && each.outcome === "info" ? [each.value] : [],
+      ),
+    );
+    for (const value of known.values()) unanswered.delete(value);
+    const records: Sequenced[] = [];
+    const last = new Map<string, Sequenced>();
+    for (const [offset, value] of [...known].sort(([a], [b]) => a - b)) {
+      const [producer, digits] = value.split("#");
+      if (producer === undefined || digits === undefined) continue;
+      const record = { producer, sequence: Number(digits), offset };
+      // A record without an answer can be deleted before a client reads it. It is no gap if an offset
+      // with unknown content is in its place.
+      const before = last.get(producer) ?? { sequence: -1, offset: -1 };
+      let sequence = before.sequence + 1;
+      for (let at = before.offset + 1; at < offset && sequence < record.sequence; at++) {
+        if (known.has(at) || !unanswered.has(`${producer}#${sequence}`)) continue;
+        records.push({ producer, sequence: sequence++, offset: at });
+      }
+      records.push(record);
+      last.set(producer, record);
+    }
+    return records;
   }
 }
