@@ -67,3 +67,27 @@ test("a server that is the leader, or in contact with another leader, ignores th
   assert.ok(believes(LEADER, LEADER.replicaId, 0));
   assert.ok(believes(OTHER, 0, 0));
 });
+
+test("a new leader closes the connections of servers that are still no members", () => {
+  const configuration = { ...NO_MEMBERS, voters: [OWN, LEADER] };
+  let changed = (): void => undefined;
+  const replica = {
+    replicaId: OWN.replicaId,
+    isLeading: false,
+    status: { configuration },
+    onChange: (listener: () => void) => void (changed = listener),
+  };
+  const cut: number[] = [];
+  const parts = { replica, cut: (replicaId: number) => cut.push(replicaId) };
+  const removals = new Removals(parts as unknown as RemovalsParts);
+  for (const member of [OTHER, memberOf(4)]) {
+    assert.equal(removals.refuses({ from: { ...member, clusterId: "c" } } as Hello), undefined);
+  }
+  configuration.voters.push(memberOf(4));
+  changed();
+  assert.equal(cut.length, 0);
+  replica.isLeading = true;
+  changed();
+  changed();
+  assert.deepEqual(cut, [OTHER.replicaId]);
+});

@@ -25,13 +25,18 @@ export class Removals {
   readonly #parts: RemovalsParts;
   readonly #removed = new Set<number>();
   readonly #asking = new Set<number>();
+  /** Servers outside the configuration whose connections were accepted while another server led. */
+  readonly #unchecked = new Set<number>();
   #members: ReadonlySet<number>;
   #isReported = false;
 
   constructor(parts: RemovalsParts) {
     this.#parts = parts;
     this.#members = this.#present();
-    parts.replica.onChange(() => this.#membersChanged());
+    parts.replica.onChange(() => {
+      this.#membersChanged();
+      if (parts.replica.isLeading) this.#cutUnchecked();
+    });
   }
 
   /** Why a hello is rejected; undefined if it is accepted. */
@@ -42,7 +47,10 @@ export class Removals {
     if (this.#removed.has(replicaId)) {
       return { refusal: "removed", text: `${name} was removed from the cluster` };
     }
-    if (!this.#parts.replica.isLeading) return undefined;
+    if (!this.#parts.replica.isLeading) {
+      remember(this.#unchecked, replicaId);
+      return undefined;
+    }
     if (this.#isOldDisk(from.committedIndex)) this.#reportOwnRemoval(OLD_DISK);
     else void this.#ask(replicaId);
     return { refusal: "busy", text: `the leader checks whether ${name} is a member: try again` };
@@ -78,7 +86,7 @@ export class Removals {
     try {
       await this.#parts.replica.readBarrier();
       if (!this.#parts.replica.isLeading || this.#members.has(replicaId)) return;
-      this.#remember(replicaId);
+      remember(this.#removed, replicaId);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
     } finally {
@@ -86,11 +94,11 @@ export class Removals {
     }
   }
 
-  #remember(replicaId: number): void {
-    this.#removed.add(replicaId);
-    const [oldest] = this.#removed;
-    if (this.#removed.size > limits.peersLearnedMax && oldest !== undefined) {
-      this.#removed.delete(oldest);
+  /** Only a hello is checked, so these servers must connect again. */
+  #cutUnchecked(): void {
+    for (const replicaId of this.#unchecked) {
+      this.#unchecked.delete(replicaId);
+      if (!this.#members.has(replicaId)) this.#parts.cut(replicaId);
     }
   }
 
@@ -118,6 +126,13 @@ export class Removals {
       "to add it as a new server, empty its data directory";
     this.#parts.onRemoved(new ProglogError("REMOVED", text));
   }
+}
+
+/** Adds an id, and drops the oldest one above the limit. */
+function remember(ids: Set<number>, replicaId: number): void {
+  ids.add(replicaId);
+  const [oldest] = ids;
+  if (ids.size > limits.peersLearnedMax && oldest !== undefined) ids.delete(oldest);
 }
 
 /**
