@@ -94,7 +94,10 @@ export async function installMarker(
 ): Promise<void> {
   const { disk, directory } = options;
   await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);
-  const { configuration, configurationIndex, firstIndex } = marker;
+  const { firstIndex } = marker;
+  // A marker without members is from before the first change of the configuration.
+  const { configuration, configurationIndex } =
+    marker.configuration.voters.length > 0 ? marker : stateFile.hard;
   await durably(
     stateFile.saveHard({
       ...stateFile.hard,

@@ -98,17 +98,20 @@ function restore(core: Core, { snapshot }: InstallSnapshot): boolean {
   const { log } = core;
   const { index, term, configuration } = snapshot;
   if (index <= log.committed) return false;
+  // No entry has the initial configuration, so a leader that joined later does not know it. A snapshot
+  // without one covers no change of the configuration, and this replica keeps its own.
+  const isKnown = configuration.voters.length > 0;
   // A member ignores a snapshot whose configuration omits it. A replica that waits to be added
   // accepts such snapshots: the leader may send several that are older than the addition if it
   // compacts faster than it copies.
   const isMember = core.membership.has(core.id);
-  if (isMember && !new Membership(configuration).has(core.id)) return false;
+  if (isKnown && isMember && !new Membership(configuration).has(core.id)) return false;
   if (log.matches(index, term)) {
     // The log already holds these entries; only the commit index is new.
     log.commitTo(index);
     return false;
   }
   log.restore(snapshot);
-  switchConfiguration(core, index, configuration, new Set());
+  if (isKnown) switchConfiguration(core, index, configuration, new Set());
   return true;
 }

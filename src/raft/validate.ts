@@ -148,7 +148,16 @@ function checkProposed(entries: readonly Entry[]): RefusalReason | undefined {
 function checkSnapshot(snapshot: Snapshot, term: number): RefusalReason | undefined {
   if (!isIndex(snapshot.index) || !isIndex(snapshot.term)) return "malformed";
   if (snapshot.index === 0 || snapshot.term === 0 || snapshot.term > term) return "brokenChain";
-  return isConfiguration(snapshot.configuration) ? undefined : "badConfiguration";
+  const { configuration } = snapshot;
+  return isUnknown(configuration) || isConfiguration(configuration)
+    ? undefined
+    : "badConfiguration";
+}
+
+/** A snapshot has no members if its sender never had the initial configuration. See `acceptSnapshot`. */
+function isUnknown({ voters, votersOutgoing, learners, learnersNext }: Configuration): boolean {
+  const groups = [voters, votersOutgoing, learners, learnersNext];
+  return groups.every((group) => Array.isArray(group) && group.length === 0);
 }
 
 /**

@@ -120,9 +120,9 @@ function offsetInDamage(damage: readonly DamagedRange[], index: number): number 
 }
 
 /**
- * Saves the initial configuration of a cluster. No entry contains it, so it must be in the log's
- * prefix: servers that join after the first entries were deleted receive the prefix, and a prefix
- * without members is invalid.
+ * Saves the initial configuration of a cluster. No entry contains it, so it is put into the log's
+ * prefix: servers that join after the first entries were deleted receive the prefix, and those of
+ * version 0.1.0 reject one without members.
  */
 export async function writeBeginning(
   log: Pick<ReplicaLog, "lastIndex" | "prefixMarker" | "reset">,

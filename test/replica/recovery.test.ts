@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits } from "../../src/base/index.ts";
+import { limits, NO_MEMBERS } from "../../src/base/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
 import { FENCE_BYTES } from "../../src/log/index.ts";
 import { Cluster, DIRECTORY } from "./cluster.ts";
@@ -61,6 +61,27 @@ describe("a replica behind the log's start (E6, G3, G5)", () => {
     await cluster.append(leader, "more");
     await cluster.caughtUp(leader);
     assert.deepEqual(await cluster.readAll(follower), [...values.slice(90), "more"]);
+  });
+
+  test("keeps its configuration if the marker has none", async () => {
+    await using cluster = await Cluster.start();
+    const leader = await cluster.leader();
+    const prefixMarker = leader.opened.prefixMarker.bind(leader.opened);
+    leader.opened.prefixMarker = async () => {
+      const marker = await prefixMarker();
+      return marker && { ...marker, configuration: NO_MEMBERS };
+    };
+    const [follower] = cluster.servers.filter(({ id }) => id !== leader.id) as [Server];
+    cluster.crash(follower);
+    const values = await fill(cluster, leader, 0, 120);
+    await cluster.wait(leader.running.deleteBefore(90));
+    await cluster.until(() => leader.opened.firstIndex > 50, 60_000);
+    await cluster.open(follower);
+    await cluster.caughtUp(leader);
+    assert.deepEqual(await cluster.readAll(follower), values.slice(90));
+    assert.equal(follower.running.status.configuration.voters.length, 3);
+    await cluster.restart(follower);
+    assert.equal(follower.running.status.configuration.voters.length, 3);
   });
 
   test("gets a lost marker again, whatever it answered in between", async () => {

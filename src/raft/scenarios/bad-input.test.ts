@@ -101,8 +101,12 @@ const BAD: Readonly<Record<string, readonly [unknown, string]>> = {
     { kind: "installSnapshot", ...head, snapshot: { ...snapshot, index: NaN } },
     "malformed",
   ],
-  "a snapshot without voters": [
-    { kind: "installSnapshot", ...head, snapshot: { ...snapshot, configuration: votersOf() } },
+  "a snapshot with only learners": [
+    {
+      kind: "installSnapshot",
+      ...head,
+      snapshot: { ...snapshot, configuration: { ...votersOf(), learners: votersOf(2).voters } },
+    },
     "badConfiguration",
   ],
   "a snapshot without lists": [
