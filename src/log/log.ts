@@ -272,6 +272,8 @@ export class Log implements AsyncDisposable {
    */
   conflictWith({ type, payload }: Entry): string | undefined {
     if (type !== ENTRY_TYPE.topicRecords) return undefined;
+    // After a full disk, the topics are incomplete for a moment, and `append` rejects every entry.
+    if (this.isTruncating) return undefined;
     const ends = new Map<Partition, number>();
     for (const part of partsOf(payload)) {
       const { from, to } = offsetsOf(part.batch);

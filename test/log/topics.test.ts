@@ -179,3 +179,28 @@ test("a state above the log that begins like one with topics is restored", () =>
   new LogState(state).restore(encoded);
   assert.deepEqual(restored, above);
 });
+
+test("the next entry is no conflict while a full disk makes the log compute its topics again", async () => {
+  const disk = new FaultDisk({ random: seededRandom(5) });
+  await prepare(disk);
+  let onRestore = (): void => undefined;
+  const state = {
+    apply: () => undefined,
+    encode: () => new Uint8Array(),
+    restore: () => onRestore(),
+  };
+  await using log = await openOn(disk, { state });
+  const partition = create(log, "a");
+  await fill(log, [partition], 2);
+  const batch = encodeBatch([{ value: null }], { nowMs: 1 });
+  stampBatch(batch, 3, 1);
+  const payload = encodeParts([{ topicId: partition.topicId, partition: 0, batch }]);
+  const place = { index: log.lastIndex + 2, term: 1, baseOffset: 0, appendedAt: 0, recordCount: 0 };
+  const next = { ...place, type: ENTRY_TYPE.topicRecords, payload };
+  const conflicts: (string | undefined)[] = [];
+  onRestore = () => void conflicts.push(log.conflictWith(next));
+  disk.inject({ kind: "write" }, { error: "ENOSPC" });
+  await assert.rejects(fill(log, [partition], 1), { code: "RESOURCE_EXHAUSTED" });
+  assert.deepEqual(conflicts, [undefined]);
+  assert.match(log.conflictWith(next) ?? "", /has the next offset 2, not 3/);
+});
