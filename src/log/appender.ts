@@ -198,8 +198,12 @@ export class Appender {
       await this.#file.close();
       this.#file = file;
     }
-    const { active } = this.#segments;
     this.#control = await this.#replay();
+    this.#continueAtEnd();
+  }
+
+  #continueAtEnd(): void {
+    const { active } = this.#segments;
     this.#appended = this.#written = this.#durable = active.end;
     this.#commitIndex = Math.min(this.#commitIndex, active.end.index - 1);
     this.#plannedFirstIndex = active.firstIndex;
@@ -497,7 +501,10 @@ export class Appender {
       // Entries reported as not appended must not reappear after a power failure.
       await durably(this.#file.sync());
       this.#queue.clear();
-      await this.restart(this.#file);
+      // The side state is incomplete during a replay. If only a new segment failed, no `sync` is
+      // pending that keeps a leader from deciding meanwhile, and the state is still correct.
+      if (this.#appended.index > this.#written.index) this.#control = await this.#replay();
+      this.#continueAtEnd();
     } catch (failed) {
       this.fail("truncating an incomplete write on the full disk failed", failed);
       return;

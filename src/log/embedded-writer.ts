@@ -1,6 +1,7 @@
 import { encodeBatch, encodeTexts, ProglogError } from "../base/index.ts";
 import type { Clock, EntryType, RecordInput } from "../base/index.ts";
 import { nextAppendedAt } from "./clocks.ts";
+import { diskFull } from "./disk-errors.ts";
 import type { Log } from "./log.ts";
 
 const utf8 = (text: string): Uint8Array => Buffer.from(text);
@@ -51,6 +52,8 @@ export class EmbeddedWriter {
   async write<T>(work: () => T): Promise<T> {
     while (this.#cutting !== undefined) await this.#cutting;
     this.refuseClosed();
+    // `work` would look at incomplete topics, and could report one as unknown.
+    if (this.log.isTruncating) throw diskFull("appended");
     const full = this.log.admission();
     if (full !== undefined) throw full;
     const result = work();
@@ -90,7 +93,9 @@ export class EmbeddedWriter {
    * valid.
    */
   inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#changed.then(() => {
+    const done = this.#changed.then(async () => {
+      // After a full disk, the topics are incomplete until the failed appends are rejected.
+      if (this.log.isTruncating) await this.log.sync().catch(() => undefined);
       this.refuseClosed();
       return work();
     });

@@ -211,7 +211,8 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
 
   /**
    * Removes deleted and erased records from the disk now. This also happens in the background while the
-   * log is open. Rejects with the errors of the disk.
+   * log is open. Rejects with the errors of the disk. Without enough free space, segments stay as they
+   * are: `engine.reclaimStatus.pendingErasures` is 0 only when all erased content is gone.
    */
   reclaim(): Promise<void> {
     return this.#log.reclaim();

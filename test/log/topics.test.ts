@@ -1,6 +1,7 @@
 /** Topics on damaged disks, and beside entries that are not committed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { TestContext } from "node:test";
 import {
   encodeBatch,
   ProglogError,
@@ -15,9 +16,11 @@ import {
   encodeTopicChange,
   ENTRY_TYPE,
   offsetsOf,
+  openLog,
 } from "../../src/log/index.ts";
-import type { Log, Partition, SideState } from "../../src/log/index.ts";
+import type { EmbeddedLog, Log, Partition, SideState } from "../../src/log/index.ts";
 import { LogState } from "../../src/log/log-state.ts";
+import { Segment } from "../../src/log/segment.ts";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { DIRECTORY, openOn, prepare } from "./workload.ts";
 
@@ -203,4 +206,60 @@ test("the next entry is no conflict while a full disk makes the log compute its 
   await assert.rejects(fill(log, [partition], 1), { code: "RESOURCE_EXHAUSTED" });
   assert.deepEqual(conflicts, [undefined]);
   assert.match(log.conflictWith(next) ?? "", /has the next offset 2, not 3/);
+});
+
+/** Runs `work` at the next read of a segment, which a log does to compute its topics again. */
+function atNextScan(t: TestContext, work: () => void): void {
+  const scan = t.mock.method(Segment.prototype, "scan", function (this: Segment, options: never) {
+    scan.mock.restore();
+    work();
+    return this.scan(options);
+  });
+}
+
+async function openWithOrders(): Promise<{ disk: FaultDisk; log: EmbeddedLog }> {
+  const disk = new FaultDisk({ random: seededRandom(5) });
+  const log = await openLog("/data", { disk, freeBytesMin: 0, segmentBytesMax: 64_000 });
+  await log.createTopic("orders", { partitions: 2 });
+  await log.topic("orders").append([{ value: "first" }]);
+  return { disk, log };
+}
+
+test("the topics stay complete if the disk is too full for the new segment of an erasure", async (t) => {
+  const opened = await openWithOrders();
+  await using log = opened.log;
+  await log.topic("orders").erase(0);
+  const restore = t.mock.method(log.engine.topics, "restore");
+  const fault = opened.disk.inject(
+    { kind: "write", path: ".side.tmp", always: true },
+    { error: "ENOSPC" },
+  );
+  await log.reclaim();
+  assert.equal(log.engine.segmentCount, 1);
+  // A leader has nothing to write meanwhile, so it would decide appends from the incomplete table.
+  assert.equal(restore.mock.callCount(), 0);
+  fault.remove();
+  await log.reclaim();
+  assert.equal(log.engine.segmentCount, 2);
+  assert.deepEqual(await log.topic("orders").append([{ value: "next" }]), { baseOffset: 1 });
+});
+
+test("just after a full disk, an embedded log refuses appends for that reason and deletes topics", async (t) => {
+  const opened = await openWithOrders();
+  await using log = opened.log;
+  const append = (): Promise<unknown> =>
+    log.topic("orders", { partition: 1 }).append([{ value: "a" }]);
+  const full = { code: "RESOURCE_EXHAUSTED" };
+  let calls: Promise<unknown> | undefined;
+  atNextScan(t, () => {
+    fault.remove();
+    calls = Promise.all([assert.rejects(append(), full), log.deleteTopic("orders")]);
+  });
+  const fault = opened.disk.inject(
+    { kind: "write", path: ".log", always: true },
+    { error: "ENOSPC" },
+  );
+  await assert.rejects(append(), full);
+  await calls;
+  assert.deepEqual(log.topics(), []);
 });
