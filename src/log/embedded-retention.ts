@@ -20,7 +20,8 @@ export class EmbeddedRetention {
   /** Plans the next pass, unless there is no rule and no topic. */
   schedule(): void {
     const { log, clock, isClosed } = this.#writer;
-    const isNeeded = this.#hasRule || log.topics.size > 0;
+    // During a truncation, the table of topics can be empty for a moment.
+    const isNeeded = this.#hasRule || log.topics.size > 0 || log.isTruncating;
     if (isClosed || !isNeeded || this.#cancel !== undefined) return;
     this.#cancel = clock.after(limits.retentionIntervalMs, () => {
       void this.#writer

@@ -8,6 +8,7 @@ import {
   putU32,
   seededRandom,
   stampBatch,
+  systemClock,
 } from "../../src/base/index.ts";
 import type { EntryType } from "../../src/base/index.ts";
 import {
@@ -19,6 +20,8 @@ import {
   openLog,
 } from "../../src/log/index.ts";
 import type { EmbeddedLog, Log, Partition, SideState } from "../../src/log/index.ts";
+import { EmbeddedRetention } from "../../src/log/embedded-retention.ts";
+import { EmbeddedWriter } from "../../src/log/embedded-writer.ts";
 import { LogState } from "../../src/log/log-state.ts";
 import { Segment } from "../../src/log/segment.ts";
 import { FaultDisk } from "../../sim/disk/index.ts";
@@ -262,4 +265,16 @@ test("just after a full disk, an embedded log refuses appends for that reason an
   await assert.rejects(append(), full);
   await calls;
   assert.deepEqual(log.topics(), []);
+});
+
+test("retention continues after a pass that ends just after a full disk", async (t) => {
+  const opened = await openWithOrders();
+  await using log = opened.log;
+  const after = t.mock.fn(() => () => undefined);
+  const writer = new EmbeddedWriter(log.engine, { ...systemClock, after });
+  const retention = new EmbeddedRetention(writer, { retentionBytes: 0, retentionMs: 0 });
+  atNextScan(t, () => retention.schedule());
+  opened.disk.inject({ kind: "write", path: ".log", always: true }, { error: "ENOSPC" });
+  await assert.rejects(log.append([{ value: "a" }]), { code: "RESOURCE_EXHAUSTED" });
+  assert.equal(after.mock.callCount(), 1);
 });
