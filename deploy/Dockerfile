@@ -26,7 +26,7 @@ RUN npm ci --omit=dev --ignore-scripts --no-audit --no-fund && mkdir -p /var/lib
 # cosign verify gcr.io/distroless/nodejs24-debian13:nonroot --certificate-oidc-issuer https://accounts.google.com \
 #   --certificate-identity keyless@distroless.iam.gserviceaccount.com
 FROM gcr.io/distroless/nodejs${NODE_MAJOR}-debian13:nonroot
-ARG VERSION=0.2.0-dev
+ARG VERSION=0.3.0-dev
 ARG REVISION=
 ARG CREATED=
 LABEL org.opencontainers.image.title="proglog" \

@@ -3,8 +3,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -25,8 +25,8 @@ kind: ConfigMap
 metadata:
   name: proglog-dashboard
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -40,8 +40,8 @@ kind: NetworkPolicy
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -159,8 +159,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -179,8 +179,8 @@ kind: PodMonitor
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -205,8 +205,8 @@ kind: PrometheusRule
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -218,8 +218,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -245,8 +245,8 @@ kind: Service
 metadata:
   name: proglog-0-external
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -268,8 +268,8 @@ kind: Service
 metadata:
   name: proglog-1-external
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -291,8 +291,8 @@ kind: Service
 metadata:
   name: proglog-2-external
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -314,8 +314,8 @@ kind: Service
 metadata:
   name: proglog-3-external
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -337,8 +337,8 @@ kind: Service
 metadata:
   name: proglog-4-external
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -360,8 +360,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -391,8 +391,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -406,8 +406,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -653,8 +653,8 @@ kind: TLSRoute
 metadata:
   name: proglog-0
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -676,8 +676,8 @@ kind: TLSRoute
 metadata:
   name: proglog-1
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -699,8 +699,8 @@ kind: TLSRoute
 metadata:
   name: proglog-2
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -722,8 +722,8 @@ kind: TLSRoute
 metadata:
   name: proglog-3
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -745,8 +745,8 @@ kind: TLSRoute
 metadata:
   name: proglog-4
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog

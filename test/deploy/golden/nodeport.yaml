@@ -3,8 +3,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -43,7 +43,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: ghcr.io/proglog/proglog:0.2.0-dev
+      image: ghcr.io/proglog/proglog:0.3.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -69,8 +69,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -89,8 +89,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -112,8 +112,8 @@ kind: Service
 metadata:
   name: proglog-0-external
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -136,8 +136,8 @@ kind: Service
 metadata:
   name: proglog-1-external
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -160,8 +160,8 @@ kind: Service
 metadata:
   name: proglog-2-external
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -184,8 +184,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -214,8 +214,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -227,8 +227,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.2.0-dev
-    app.kubernetes.io/version: 0.2.0-dev
+    helm.sh/chart: proglog-0.3.0-dev
+    app.kubernetes.io/version: 0.3.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -294,7 +294,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: ghcr.io/proglog/proglog:0.2.0-dev
+          image: ghcr.io/proglog/proglog:0.3.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent
