@@ -1,7 +1,9 @@
 import { assert } from "./assert.ts";
 import { groupLagSeriesMax } from "./limits-of-kafka.ts";
+import { producerPartitionBytesMax } from "./limits-of-producers.ts";
 
 export * from "./limits-of-kafka.ts";
+export * from "./limits-of-producers.ts";
 
 /**
  * All limits, with the unit at the end of the name, and their reasons. Every queue, buffer and
@@ -37,10 +39,6 @@ export const topicSettingsBytesMax: number = 4 * KiB;
  * producers. Changes of topics that need more than this are refused.
  */
 export const topicStateBytesMax: number = 18 * MiB;
-/** The latest batches of producers in topics; the longest unused go first. */
-export const producerPartitionBytesMax: number = 10 * MiB;
-/** A producer's batches in a topic are remembered at least this long: twice a client's retries. */
-export const producerPartitionKeptMs = 120_000;
 /** Damaged bytes in which the server looks for the topics of lost entries. */
 export const lostBytesSearchedMax: number = 16 * MiB;
 /** More offsets than an entry for topics has. */
@@ -270,22 +268,6 @@ export const controlTimeoutMs = 10_000;
  * and its next appends are refused.
  */
 export const forwardedStreamsMax = 10_000;
-
-/** Idempotent producers in the table; the least recently used is dropped first. */
-export const producersMax = 10_000;
-/** Batches remembered per producer, which is also the maximum number of unanswered ones. */
-export const producerBatchesMax = 5;
-/** Unanswered batches of a client's producer that writes to many topics. */
-export const producerBatchesSentMax = 512;
-/** The name of a producer. */
-export const producerNameBytesMax = 256;
-/**
- * The number of producers that one subject keeps if others create new ones. When the table is full,
- * a subject with more loses its own least recently used producer first. This is a tenth of
- * `producersMax`, so at most nine subjects can exceed it, and finding the largest one has a
- * constant cost.
- */
-export const producersShare = 1_000;
 
 /**
  * Batches read from disk concurrently for comparison with repeated ones, and the number of batches
