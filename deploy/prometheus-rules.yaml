@@ -99,6 +99,13 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} rejects appends: a disk is full, or too many appends wait"
+      - alert: ProglogTableNearlyFull
+        expr: max by (job, table) (proglog_table_used_ratio) >= 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the table {{ $labels.table }} of {{ $labels.job }} is in use"
       - alert: ProglogDamage
         expr: increase(proglog_log_scrub_damaged_ranges_total[1d]) > 0
         labels:

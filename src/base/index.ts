@@ -79,6 +79,7 @@ export {
 export { encodeTexts } from "./record-texts.ts";
 export { readable, type ValueReader } from "./record-value.ts";
 export * from "./servers.ts";
+export { TableUsage } from "./table-usage.ts";
 export * from "./text.ts";
 export * from "./topic.ts";
 export {

@@ -63,7 +63,7 @@ interface Expected {
 
 /**
  * An hour of two servers: one is healthy; the other fails one call in ten, and its disk fills up. Two of
- * five consumer groups do not catch up.
+ * five consumer groups do not catch up, and one table is nearly full.
  */
 function rulesTest(): unknown {
   const well = 'instance="well",job="proglog"';
@@ -112,11 +112,20 @@ function rulesTest(): unknown {
           series(lagOf("idle"), steady(0)),
           series(lagOf("working"), Array.from({ length: 61 }, (_, at) => 5 + (at % 3)).join(" ")),
           series(lagOf("faster"), "6000-10x60"),
+          series(`proglog_table_used_ratio{${well},table="partitions"}`, steady(0.85)),
+          series(`proglog_table_used_ratio{${ill},table="partitions"}`, steady(0.8)),
+          series(`proglog_table_used_ratio{${well},table="group_offsets"}`, steady(0.79)),
         ],
         alert_rule_test: [
           alert("ProglogDown", []),
           alert("ProglogNoLeader", []),
           alert("ProglogConsumerGroupBehind", [behind("stopped", 7), behind("slow", 250)]),
+          alert("ProglogTableNearlyFull", [
+            {
+              exp_labels: { severity: "warning", job: "proglog", table: "partitions" },
+              exp_annotations: { summary: "85% of the table partitions of proglog is in use" },
+            },
+          ]),
           alert("ProglogNotReady", [
             {
               exp_labels: severity("critical"),
