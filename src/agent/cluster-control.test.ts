@@ -33,3 +33,14 @@ test("an error about an unknown command names the leader that has an earlier ver
     message: "the leader b does not know ListGroups",
   });
 });
+
+test("a command for another partition of default is not forwarded", async () => {
+  const parts = {
+    replica: { decides: false, leader: { name: "b", replicaId: 2 } },
+    calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
+  };
+  const control = new AgentControl(parts as unknown as AgentControlParts);
+  await assert.rejects(control.ask("DeleteBefore", { offset: 3, partition: 7 }), {
+    code: "UNKNOWN_LOG",
+  });
+});

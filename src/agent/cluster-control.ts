@@ -13,8 +13,9 @@ import {
   ProglogError,
   retentionOf,
   systemClock,
+  unknownPartition,
 } from "../base/index.ts";
-import type { Clock, ConfigurationMember, Observer } from "../base/index.ts";
+import type { Clock, ConfigurationMember, Observer, TopicPartition } from "../base/index.ts";
 import type { PeerDescription, Replica, ServerDescription } from "../replica/index.ts";
 import type { ClusterControl, GroupControl } from "../server/index.ts";
 import type { PeerCalls } from "../transport/index.ts";
@@ -128,6 +129,8 @@ export class AgentControl implements ClusterControl {
     name: Name,
     request: Asked<Name>,
   ): Promise<Answered<Name>> {
+    // A leader of 0.2.0 would delete the records of partition 0.
+    checkPartitionOfDefault(request);
     const { topicsRefusal } = this.#parts.replica;
     const isOfTopics = OF_TOPICS.has(name) || topicOf(request) !== undefined;
     // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
@@ -164,6 +167,7 @@ export class AgentControl implements ClusterControl {
     request: Asked<Name>,
   ): Promise<Answered<Name>> {
     const { replica, observer } = this.#parts;
+    checkPartitionOfDefault(request);
     if (name !== "GetStatus") {
       // A new leader can decide as soon as it has committed an entry.
       await changeOrTimeout(replica, () => replica.isLeading || !replica.decides, this.#clock);
@@ -396,6 +400,13 @@ export class AgentControl implements ClusterControl {
 function topicOf(request: object): string | undefined {
   const { log = "" } = request as { readonly log?: string };
   return log === "" || log === DEFAULT_TOPIC ? undefined : log;
+}
+
+/** Throws `UNKNOWN_LOG` if a request names a partition of `default` other than its only one. */
+function checkPartitionOfDefault(request: object): void {
+  const { topic = topicOf(request) ?? DEFAULT_TOPIC, partition = 0 } =
+    request as Partial<TopicPartition>;
+  if (topic === DEFAULT_TOPIC && partition !== 0) throw unknownPartition({ topic, partition }, 1);
 }
 
 function unknownMember(name: string): ProglogError {
