@@ -141,14 +141,18 @@ describe("authorizer", () => {
     const value = {
       isAllowOnly: true,
       matchesObjectByPattern: false,
-      topics: [],
       namesMonitor: false,
       allows,
+      allowsSomewhere: allows,
+      allowsByName: allows,
+      deniesObject: allows,
       decided: [],
       unmatchedLines: () => Promise.resolve([]),
     };
     const policy = { version: 1, onChange: () => () => undefined, value };
-    const refusal = new AuthorizedCaller(client("one"), "peer:1", policy).refusal(USE, "default");
+    const one = new AuthorizedCaller(client("one"), "peer:1", policy);
+    assert.notEqual(one.refusalEverywhere(USE, "default"), undefined);
+    const refusal = one.refusal(USE, "default");
     assert.equal(refusal?.code, "PERMISSION_DENIED");
     assert.equal(refusal.message, "the access list cannot decide about one");
   });
@@ -175,5 +179,98 @@ describe("authorizer", () => {
     assert.equal(refusal.message, "no transport security being used");
     const open = new Authorizer({ rules });
     assert.equal(open.callerOf(socket).refusal(PRODUCE, "default"), undefined);
+  });
+});
+
+const matching = (object: string, model = DEFAULT_MODEL): string =>
+  model.replace(/r\.obj == p\.obj|keyMatch\(r\.obj, p\.obj\)/, object);
+const REGEX = "regexMatch(r.obj, p.obj)";
+
+describe("a permission for some topic", () => {
+  const others = Array.from({ length: 3_000 }, (_, n) => `p, other-${n}, topic-${n}, produce`);
+  const withRoles = (name: string, model: string): string =>
+    model.replace("[policy_effect]", `[role_definition]\n${name} = _, _\n[policy_effect]`);
+  const POLICIES: Record<string, readonly [model: string, lines: string]> = {
+    "a long policy": [DEFAULT_MODEL, `${others.join("\n")}\np, shop, orders, produce`],
+    keyMatch: [matching("keyMatch(r.obj, p.obj)"), "p, shop, shop-*, produce"],
+    globMatch: [matching("globMatch(r.obj, p.obj)"), "p, shop, shop-[0-9]?, produce"],
+    regexMatch: [matching(REGEX), "p, shop, ^(eu|us)-shop-[0-9]+$, produce"],
+    "roles of clients": [
+      withRoles("g", matching(REGEX).replace("r.sub == p.sub", "g(r.sub, p.sub)")),
+      "p, sellers, ^shop-.+, produce\ng, shop, sellers",
+    ],
+    "roles of topics": [
+      withRoles("g", matching("g(r.obj, p.obj)")),
+      "p, shop, sales, produce\ng, orders, sales",
+    ],
+    "topics with the name of the client": [
+      matching("keyMatch(r.obj, r.sub + '-*')"),
+      "p, shop, own, produce",
+    ],
+    "rules in the policy": [
+      DEFAULT_MODEL.replace("p = sub, obj", "p = rule").replace(
+        /r\.sub == .*p\.obj/,
+        "eval(p.rule)",
+      ),
+      "p, r.sub == 'shop' && regexMatch(r.obj, '^shop-[a-z]+'), produce",
+    ],
+    "a line that denies the other client everything": [
+      DENY_MODEL,
+      "p, *, shop-*, produce, allow\np, stranger, *, produce, deny",
+    ],
+    "a line that denies the other client a wider pattern": [
+      matching(REGEX, DENY_MODEL),
+      "p, *, ^shop-.+$, produce, allow\np, stranger, ^shop, produce, deny",
+    ],
+    "a line that denies default to all": [
+      DENY_MODEL,
+      "p, shop, *, produce, allow\np, *, default, produce, deny",
+    ],
+  };
+  for (const [name, [model, lines]] of Object.entries(POLICIES)) {
+    test(`is found before the topic exists, and only for its client: ${name}`, async () => {
+      const policy = await changing(lines, model);
+      const codeOf = (subject: string, action: "produce" | "consume") =>
+        new AuthorizedCaller(client(subject), "peer:1", policy).refusalEverywhere(
+          [action],
+          "default",
+        )?.code;
+      assert.equal(codeOf("shop", "produce"), undefined);
+      assert.equal(codeOf("shop", "consume"), "PERMISSION_DENIED");
+      assert.equal(codeOf("stranger", "produce"), "PERMISSION_DENIED");
+    });
+  }
+});
+
+describe("the lines about one topic", () => {
+  const callerOf = async (lines: string, model: string) =>
+    new AuthorizedCaller(client("ops"), "peer:1", await changing(lines, model));
+
+  test("allow it by name, or as one of all topics if no line can deny", async () => {
+    const onlyDenies = DENY_MODEL.replace("some(where (p.eft == allow)) && ", "");
+    for (const [lines, model, expected] of [
+      ["p, ops, *, produce", DEFAULT_MODEL, true],
+      ["p, ops, _x, produce", DEFAULT_MODEL, true],
+      ["p, ops, .*, produce", matching(REGEX), true],
+      ["p, ops, ^(?!secret), produce", matching(REGEX), false],
+      ["p, ops, _*, produce", matching("keyMatch(r.obj, p.obj)"), false],
+      ["p, ops, *, produce, allow", DENY_MODEL, false],
+      ["p, ops, _x, produce, allow", DENY_MODEL, true],
+      ["p, ops, secret, produce, deny", onlyDenies, false],
+    ] as const) {
+      const ops = await callerOf(lines, model);
+      assert.equal(ops.refusal(PRODUCE, "_x"), undefined, lines);
+      assert.equal(ops.isAllowedByName(PRODUCE, "_x"), expected, lines);
+    }
+  });
+
+  test("deny it in particular, unless the line denies default too", async () => {
+    const ops = await callerOf(
+      "p, ops, vault-*, produce, deny\np, *, *, consume, deny",
+      DENY_MODEL,
+    );
+    assert.equal(ops.isDeniedFor(PRODUCE, "vault-1"), true);
+    assert.equal(ops.isDeniedFor(PRODUCE, "orders"), false);
+    assert.equal(ops.isDeniedFor(["consume"], "orders"), false);
   });
 });

@@ -70,16 +70,37 @@ export class AuthorizedCaller {
     return refusal;
   }
 
-  /**
-   * Like `refusal`, but only if the caller may do none of these actions on any topic, as far as that
-   * can be found out quickly.
-   */
+  /** Like `refusal`, but only if the caller may do none of these actions on any topic. */
   refusalEverywhere(actions: readonly Action[], log: string): ProglogError | undefined {
     const refusal = this.refusal(actions, log);
-    if (refusal === undefined || this.identity.kind !== "client") return refusal;
-    const topics = this.#policy?.value.topics;
-    const isAllowed = topics?.some((topic) => this.refusal(actions, topic) === undefined) ?? true;
-    return isAllowed ? undefined : refusal;
+    if (refusal === undefined) return undefined;
+    const isAllowed = this.#ask(actions, (policy, subject, action) =>
+      policy.allowsSomewhere(subject, action),
+    );
+    return isAllowed === true ? undefined : refusal;
+  }
+
+  /**
+   * Whether the caller has one of these actions by a line that names the topic, or by one for all topics
+   * if no line can deny. Ask this only if `refusal` has allowed it.
+   */
+  isAllowedByName(actions: readonly Action[], topic: string): boolean {
+    if (this.#policy === undefined) return true;
+    return (
+      this.#ask(actions, (policy, subject, action) =>
+        policy.allowsByName(subject, topic, action),
+      ) === true
+    );
+  }
+
+  /** Whether a line denies one of these actions for this topic in particular. */
+  isDeniedFor(actions: readonly Action[], topic: string): boolean {
+    if (this.#policy?.value.isAllowOnly !== false) return false;
+    return (
+      this.#ask(actions, (policy, subject, action) =>
+        policy.deniesObject(subject, topic, action),
+      ) !== false
+    );
   }
 
   #decide(actions: readonly Action[], log: string): ProglogError | undefined {
@@ -91,23 +112,38 @@ export class AuthorizedCaller {
     }
     if (this.#policy === undefined) return undefined;
     if (identity.kind === "anonymous") return refused("UNAUTHENTICATED", identity.reason);
-    const policy = this.#policy.value;
     const { subject } = identity;
+    const answer = this.#ask(actions, (policy, _, action) =>
+      isAllowed(policy, subject, log, action),
+    );
+    if (answer === true) return undefined;
+    if (answer === undefined) {
+      return refused("PERMISSION_DENIED", `the access list cannot decide about ${subject}`);
+    }
+    // The book's sentence, with `*` for the log. If lines can deny, the message names the log.
+    const named = this.#policy.value.isAllowOnly ? ANY_LOG : log;
+    const sentence = `${subject} not permitted to ${actions.join(" or ")} to ${named}`;
+    return refused("PERMISSION_DENIED", sentence);
+  }
+
+  /** Whether the policy says yes for one of the actions; undefined if it cannot answer. */
+  #ask(
+    actions: readonly Action[],
+    question: (policy: Policy, subject: string, action: Action) => boolean,
+  ): boolean | undefined {
+    const policy = this.#policy?.value;
+    const { kind, subject } = this.identity;
+    if (policy === undefined || kind !== "client") return undefined;
     // If a policy allows everything that no line denies, a policy without the newer action
     // `monitor` could not deny it.
     const isNamed = (action: Action): boolean => action !== "monitor" || policy.namesMonitor;
     try {
-      if (actions.filter(isNamed).some((action) => isAllowed(policy, subject, log, action)))
-        return undefined;
+      return actions.some((action) => isNamed(action) && question(policy, subject, action));
     } catch (error) {
       // Casbin failed on a line that no trial had evaluated. Its message is not for clients.
       if (!(error instanceof ProglogError)) throw error;
-      return refused("PERMISSION_DENIED", `the access list cannot decide about ${subject}`);
+      return undefined;
     }
-    // The book's sentence, with `*` for the log. If lines can deny, the message names the log.
-    const named = policy.isAllowOnly ? ANY_LOG : log;
-    const sentence = `${subject} not permitted to ${actions.join(" or ")} to ${named}`;
-    return refused("PERMISSION_DENIED", sentence);
   }
 }
 

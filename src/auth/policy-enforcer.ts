@@ -1,31 +1,58 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Adapter, Enforcer, Model } from "casbin";
-import { limits, ProglogError } from "../base/index.ts";
+import { DEFAULT_TOPIC, isTopicName, limits, ProglogError } from "../base/index.ts";
+import type { Action } from "./policy-fields.ts";
 import { LineIndex } from "./policy-index.ts";
 import type { Line, Request } from "./policy-index.ts";
 import type { PolicyLine } from "./policy-lines.ts";
 import { invalid } from "./policy-model.ts";
 import type { PolicyModel } from "./policy-model.ts";
 
+type Match = (name: string, pattern: string) => boolean;
+/** Answers in place of one of Casbin's functions for patterns. */
+type MatchRule = (match: Match, name: string, pattern: string) => boolean;
+
+/** Patterns for all names, in the notation of any of Casbin's functions. */
+const EVERY_NAME = /^\^?\.?[*+]+\$?$/;
+const QUOTED = /(?<=["'])[^"']+(?=["'])/g;
+
 /** Casbin with a model and its lines, of which it evaluates only those that can match. */
 export class PolicyEnforcer {
   readonly #enforcer: Enforcer;
   readonly #lines: readonly Line[];
+  readonly #model: PolicyModel;
   readonly #index: LineIndex;
+  readonly #bySubject: LineIndex;
+  #matchRule: MatchRule | undefined;
   /** A line that allows ends the evaluation. */
   readonly #endsAtAllow: boolean;
   /** Sets the lines that Casbin evaluates. */
   readonly #show: (lines: readonly Line[]) => void;
 
-  private constructor(enforcer: Enforcer, model: PolicyModel, index: LineIndex) {
+  private constructor(
+    enforcer: Enforcer,
+    model: PolicyModel,
+    index: LineIndex,
+    bySubject: LineIndex,
+  ) {
     const assertion = model.casbin.model.get("p")?.get("p");
     this.#enforcer = enforcer;
     this.#lines = assertion?.policy ?? [];
+    this.#model = model;
     this.#index = index;
+    this.#bySubject = bySubject;
     this.#endsAtAllow = model.isAllowOnly || model.order !== "none";
     this.#show = (lines) => {
       if (assertion !== undefined) assertion.policy = lines as Line[];
     };
+    // `addFunction` does not replace a function of Casbin.
+    const { fm } = enforcer as unknown as { fm: { getFunctions(): Map<string, Match> } };
+    for (const [title, match] of fm.getFunctions()) {
+      if (!title.includes("Match")) continue;
+      const ruled: Match = (name, pattern) =>
+        this.#matchRule?.(match, name, pattern) ?? match(name, pattern);
+      fm.getFunctions().set(title, ruled);
+    }
   }
 
   /** Rejects with `CONFIGURATION` if Casbin cannot load the lines. */
@@ -33,7 +60,13 @@ export class PolicyEnforcer {
     try {
       const enforcer = await load(model.casbin, lines);
       const ordered = model.casbin.model.get("p")?.get("p")?.policy ?? [];
-      return new PolicyEnforcer(enforcer, model, await LineIndex.build(ordered, model));
+      const index = await LineIndex.build(ordered, model);
+      return new PolicyEnforcer(
+        enforcer,
+        model,
+        index,
+        await LineIndex.build(ordered, model, true),
+      );
     } catch (cause) {
       throw invalid(`Casbin cannot load the policy: ${ProglogError.from(cause).message}`, cause);
     }
@@ -41,7 +74,60 @@ export class PolicyEnforcer {
 
   /** Throws `CONFIGURATION` if Casbin cannot evaluate a line for this request. */
   decide(request: Request): boolean {
-    return this.#enforce(request, this.#index.candidates(request));
+    return this.#enforce(request, this.#index.candidates(request))[0];
+  }
+
+  /**
+   * Whether there is a topic for which the subject has the action, also one that does not exist yet.
+   * Casbin decides only about names, so this tries the names and patterns in the subject's lines.
+   * False after `limits.policyLinesTriedMax` evaluated lines. Throws like `decide`.
+   */
+  allowsSomewhere(subject: string, action: Action): boolean {
+    let linesLeft = limits.policyLinesTriedMax;
+    const allows = (object: string, some?: readonly Line[]): boolean => {
+      const request: Request = [subject, object, action];
+      const lines = some ?? this.#index.candidates(request);
+      linesLeft -= lines.length;
+      return linesLeft >= 0 && this.#enforce(request, lines, standingFor(object))[0];
+    };
+    const inMatcher = this.#model.matcher.match(QUOTED) ?? [];
+    // A matcher can derive the topics from the subject, as in `keyMatch(r.obj, r.sub + "-*")`.
+    const own = ["", ...inMatcher].flatMap((text) => [subject + text, text + subject]);
+    const common = [DEFAULT_TOPIC, "any-topic", ...inMatcher, ...(isTopicName(subject) ? own : [])];
+    if (common.some((name) => name !== "*" && allows(name))) return true;
+    const column = this.#model.fields.indexOf(this.#model.request[1].replace("r_", "p_"));
+    return this.#bySubject.candidates([subject, "", action]).some((line) => {
+      const names = column === -1 ? line : [line[column] as string];
+      // The names above have covered `*`, which some models take for a name that no topic can have.
+      return [...names, ...(line.join().match(QUOTED) ?? [])].some(
+        (name) => name !== "*" && linesLeft > 0 && allows(name, [line]) && allows(name),
+      );
+    });
+  }
+
+  /**
+   * Whether a line allows the request that names its object, or that is for all objects in a policy
+   * where no line can deny. Throws like `decide`.
+   */
+  allowsByName(request: Request): boolean {
+    const [, object] = request;
+    const rule: MatchRule = (match, name, pattern) =>
+      name === object
+        ? pattern === object || (this.#model.isAllowOnly && EVERY_NAME.test(pattern))
+        : match(name, pattern);
+    const [isAllowed, line] = this.#enforce(request, this.#index.candidates(request), rule);
+    return isAllowed && line.length > 0;
+  }
+
+  /**
+   * Whether a line denies the request because of its object. A line that also matches `default`, such as
+   * a last line that denies everything, does not count. Throws like `decide`.
+   */
+  deniesObject(request: Request): boolean {
+    if (this.#model.isAllowOnly) return false;
+    const [isAllowed, line] = this.#enforce(request, this.#index.candidates(request));
+    if (isAllowed || line.length === 0) return false;
+    return this.#enforce([request[0], DEFAULT_TOPIC, request[2]], [line])[1].length === 0;
   }
 
   /** Whether a decision evaluates few lines, so that it does not hold up the event loop. */
@@ -53,19 +139,32 @@ export class PolicyEnforcer {
   async tryAll(request: Request): Promise<void> {
     for (let from = 0; from < this.#lines.length; from += limits.policyLinesPerTurn) {
       const some = this.#lines.slice(from, from + limits.policyLinesPerTurn);
-      if (this.#enforce(request, some) && this.#endsAtAllow) return;
+      if (this.#enforce(request, some)[0] && this.#endsAtAllow) return;
       await nextTurn();
     }
   }
 
-  #enforce(request: Request, lines: readonly Line[]): boolean {
+  /** The decision, and the line that made it: empty if none did. */
+  #enforce(request: Request, lines: readonly Line[], rule?: MatchRule): [boolean, Line] {
     this.#show(lines);
+    this.#matchRule = rule;
     try {
-      return this.#enforcer.enforceSync(...request);
+      return this.#enforcer.enforceExSync(...request);
     } catch (cause) {
       throw invalid(`the model cannot decide: ${ProglogError.from(cause).message}`, cause);
     }
   }
+}
+
+/**
+ * Lets a pattern stand for the topics that it matches. It matches itself, which `^shop-.*` does not
+ * in Casbin, and the patterns that match its text without the special characters.
+ */
+function standingFor(object: string): MatchRule | undefined {
+  if (isTopicName(object)) return undefined;
+  const plain = object.replaceAll(/[^\w.-]/g, "");
+  return (match, name, pattern) =>
+    name === object ? pattern === object || match(plain, pattern) : match(name, pattern);
 }
 
 /**

@@ -10,6 +10,8 @@ export type Request = readonly [subject: string, object: string, action: Action]
 /** The fields of a `p` line. */
 export type Line = string[];
 
+const OBJECT = 1;
+
 /** Lines by what a request must have to match them. */
 interface Table {
   readonly terms: readonly Term[];
@@ -29,21 +31,31 @@ export class LineIndex {
   /** By role definition and name: the roles that the name has directly. */
   readonly #roles = new Map<string, string[]>();
 
-  private constructor(lines: readonly Line[], model: PolicyModel) {
+  private constructor(lines: readonly Line[], model: PolicyModel, ignoresObject: boolean) {
     const alternatives = alternativesOf(model) ?? [];
+    const isUsed = ({ part }: Term): boolean => !ignoresObject || part !== OBJECT;
     this.#lines = lines;
     this.#tables =
       alternatives.length === 0
         ? undefined
-        : alternatives.flatMap((each) => ("terms" in each ? [tableOf(each.terms)] : []));
+        : alternatives.flatMap((each) =>
+            "terms" in each ? [tableOf(each.terms.filter(isUsed))] : [],
+          );
     this.#named = new Set(
       alternatives.flatMap((each) => ("subject" in each ? [each.subject] : [])),
     );
   }
 
-  /** The lines must be in the order in which Casbin evaluates them. */
-  static async build(lines: readonly Line[], model: PolicyModel): Promise<LineIndex> {
-    const index = new LineIndex(lines, model);
+  /**
+   * The lines must be in the order in which Casbin evaluates them. With `ignoresObject`, the index
+   * finds the lines of a subject and an action for all objects.
+   */
+  static async build(
+    lines: readonly Line[],
+    model: PolicyModel,
+    ignoresObject = false,
+  ): Promise<LineIndex> {
+    const index = new LineIndex(lines, model, ignoresObject);
     for (const table of index.#tables ?? []) {
       await inTurns(lines, (line, place) => addTo(table.places, keyOf(line, table.terms), place));
     }

@@ -39,15 +39,14 @@ export interface Policy {
   readonly isAllowOnly: boolean;
   /** The model compares the log's name with patterns, in which `*` already stands for every log. */
   readonly matchesObjectByPattern: boolean;
-  /**
-   * The topics that lines name, without `*`. Undefined if there are too many to try them, or if names
-   * are compared with patterns.
-   */
-  readonly topics: readonly string[] | undefined;
   /** A line names the action `monitor`, which is newer than the others. */
   readonly namesMonitor: boolean;
   /** What Casbin decides. Throws `CONFIGURATION` if it cannot evaluate a line for this request. */
   allows(subject: string, object: string, action: Action): boolean;
+  /** See `PolicyEnforcer` for these three. They throw like `allows`. */
+  allowsSomewhere(subject: string, action: Action): boolean;
+  allowsByName(subject: string, object: string, action: Action): boolean;
+  deniesObject(subject: string, object: string, action: Action): boolean;
   /** Requests that were decided recently. */
   readonly decided: Iterable<Request>;
   /** Lines that no request for this log can match: they are probably mistakes. */
@@ -137,33 +136,18 @@ function isMonitorNamed(model: PolicyModel, lines: readonly PolicyLine[]): boole
   );
 }
 
-/** The objects of all lines, if the model has a column for them and there are few. */
-function topicsIn(
-  lines: readonly PolicyLine[],
-  { fields: columns, request }: PolicyModel,
-): readonly string[] | undefined {
-  const column = columns.indexOf(request[1].replace("r_", "p_"));
-  if (column === -1) return undefined;
-  const topics = new Set<string>();
-  for (const { section, fields } of lines) {
-    const name = section === "p" ? fields[column] : undefined;
-    if (name !== undefined && name !== ANY_LOG) topics.add(name);
-    if (topics.size > limits.policyTopicsTriedMax) return undefined;
-  }
-  return [...topics];
-}
-
 class CasbinPolicy implements Policy {
   readonly isAllowOnly: boolean;
   readonly matchesObjectByPattern: boolean;
   readonly namesMonitor: boolean;
-  readonly topics: readonly string[] | undefined;
   readonly unmatchedLines: Policy["unmatchedLines"];
   readonly #enforcer: PolicyEnforcer;
   readonly #decisions = new Map<
     string,
     { readonly request: Request; readonly isAllowed: boolean }
   >();
+  /** The answers to the other questions, which are not prepared for the next version. */
+  readonly #answers = new Map<string, boolean>();
 
   constructor(enforcer: PolicyEnforcer, model: PolicyModel, lines: readonly PolicyLine[]) {
     const { isAllowOnly, matcher, request } = model;
@@ -171,7 +155,6 @@ class CasbinPolicy implements Policy {
     this.namesMonitor = isMonitorNamed(model, lines);
     this.isAllowOnly = isAllowOnly;
     this.matchesObjectByPattern = isOnlyMatchedByPattern(matcher, request[1]);
-    this.topics = this.matchesObjectByPattern ? undefined : topicsIn(lines, model);
     this.#enforcer = enforcer;
   }
 
@@ -180,7 +163,8 @@ class CasbinPolicy implements Policy {
   }
 
   allows(subject: string, object: string, action: Action): boolean {
-    const key = `${action} ${object} ${subject}`;
+    // A subject can have spaces, and an object is what a client sends. No subject has a line break.
+    const key = `${action} ${subject}\n${object}`;
     const known = this.#decisions.get(key);
     if (known !== undefined) return known.isAllowed;
     if (this.#decisions.size >= limits.policyDecisionsMax) this.#decisions.clear();
@@ -188,6 +172,29 @@ class CasbinPolicy implements Policy {
     const isAllowed = this.#enforcer.decide(request);
     this.#decisions.set(key, { request, isAllowed });
     return isAllowed;
+  }
+
+  allowsSomewhere(subject: string, action: Action): boolean {
+    const ask = (): boolean => this.#enforcer.allowsSomewhere(subject, action);
+    return this.#answer(`somewhere ${action} ${subject}`, ask);
+  }
+
+  allowsByName(subject: string, object: string, action: Action): boolean {
+    const ask = (): boolean =>
+      namesOf(object, this).some((name) => this.#enforcer.allowsByName([subject, name, action]));
+    return this.#answer(`named ${action} ${subject}\n${object}`, ask);
+  }
+
+  deniesObject(subject: string, object: string, action: Action): boolean {
+    const ask = (): boolean => this.#enforcer.deniesObject([subject, object, action]);
+    return this.#answer(`denied ${action} ${subject}\n${object}`, ask);
+  }
+
+  #answer(key: string, ask: () => boolean): boolean {
+    if (this.#answers.size >= limits.policyDecisionsMax) this.#answers.clear();
+    const answer = this.#answers.get(key) ?? ask();
+    this.#answers.set(key, answer);
+    return answer;
   }
 
   /**

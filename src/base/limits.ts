@@ -529,8 +529,8 @@ export const diskPageBytes = 4_096;
 export const fileCheckIntervalMs = 250;
 /** Lines of a policy. All are read and checked after each change. */
 export const policyLinesMax = 10_000;
-/** Topics that are tried to find out whether a client may use any of them. */
-export const policyTopicsTriedMax = 100;
+/** Lines that are evaluated to find out whether a client may use any topic. */
+export const policyLinesTriedMax: number = 5 * policyLinesMax;
 /** Lines without effect that are logged individually. */
 export const policyWarningsMax = 20;
 /** Cached decisions per version of a policy: two or three each for about 10,000 clients. */
