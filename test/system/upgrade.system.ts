@@ -21,7 +21,7 @@ type Progress = () => Promise<void>;
 
 test("a cluster of 0.1.0 is upgraded, and can go back until it has a topic", async (t) => {
   const folder = makeFolder(t);
-  const released = installRelease(folder);
+  const released = installRelease(folder, "0.1.0");
   await using cluster = await ClusterProcesses.start({ folder, flags: FLAGS, main: released.main });
 
   const addressOf = (at: number): string => cluster.addresses[at] ?? assert.fail();
