@@ -1,11 +1,14 @@
 /** The test runner must report every failure. */
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
+import { once } from "node:events";
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
+import { connect, createServer, type AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { describe, test, type TestContext } from "node:test";
 
+import { TEST_PORT_MIN } from "./support/port-guard.ts";
 import { root } from "./support/root.ts";
 
 interface Outcome {
@@ -155,6 +158,48 @@ describe("options of the test runner", () => {
     const inside = runAll(t, {}, own, { INIT_CWD: join(root, "src", "telemetry") });
     assert.match(inside.out, /^src\/telemetry\/logger\.test\.ts$/m);
     assert.doesNotMatch(inside.out, /^(?!src\/telemetry\/)./m);
+  });
+
+  test("fails tests that use ports of others, and keeps their bytes from those ports", async (t) => {
+    let connections = 0;
+    const stranger = createServer((socket) => {
+      connections += 1;
+      socket.destroy();
+    }).listen(0, "127.0.0.1");
+    t.after(() => stranger.close());
+    await once(stranger, "listening");
+    const { port } = stranger.address() as AddressInfo;
+    const text = `
+      import assert from "node:assert/strict";
+      import { createSocket } from "node:dgram";
+      import { once } from "node:events";
+      import { connect, createServer } from "node:net";
+      const ended = (socket) => once(socket, "close").catch(() => undefined);
+      test("tcp", () => ended(connect(${port}, "127.0.0.1")));
+      test("fetch", () => fetch("http://localhost:${port}").catch(() => undefined));
+      test("udp", async (t) => {
+        const socket = createSocket("udp4");
+        t.after(() => socket.close());
+        await new Promise((done) => socket.send("x", 0, 1, ${port}, "0.0.0.0", done));
+      });
+      test("listen", () => ended(createServer().listen(${TEST_PORT_MIN - 1}, "127.0.0.1")));
+      test("own", async () => {
+        const server = createServer((socket) => socket.end()).listen(0, "127.0.0.1");
+        await once(server, "listening");
+        await once(connect(server.address().port, "127.0.0.1").resume(), "close");
+        server.close();
+      });
+      test("settings", () => assert.equal(process.env.PROGLOG_ADDRESS, undefined));`;
+    const address = { PROGLOG_ADDRESS: `127.0.0.1:${port}` };
+    const { out, lastLine } = runAll(t, { "src/a.test.ts": text }, [], address);
+    for (const name of ["tcp", "fetch", "udp"]) {
+      assert.match(out, new RegExp(`✖ ${name} .*\\n.*:${port}, a port that it did not open`));
+    }
+    assert.match(out, /✖ listen .*\n.*listens on the fixed port/);
+    assert.equal(lastLine, "2 passed, 4 failed");
+    // The listener accepts in order, so earlier connections are counted before this one.
+    await once(connect(port, "127.0.0.1").resume(), "close");
+    assert.equal(connections, 1);
   });
 
   test("--debug-telemetry passes a folder to the tests, and prints it", (t) => {

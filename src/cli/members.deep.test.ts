@@ -6,7 +6,7 @@ import { test } from "node:test";
 import { startMember, until } from "../../test/support/memberships.ts";
 import { makeFolder } from "../../test/support/program.ts";
 import { PROFILES } from "../gossip/index.ts";
-import { runCli, startCli, startServer } from "../../test/support/server.ts";
+import { FREE_PORTS, runCli, startCli, startServer } from "../../test/support/server.ts";
 
 async function freePort(): Promise<number> {
   const server = createServer();
@@ -76,7 +76,7 @@ test("a gossip port in use ends the start with exit code 69 and names --bind-add
   const one = await startServer(t);
   const args = ["dev", "--bind-addr", one.gossipAddress];
   const { code, stderr } = await runCli(args, {
-    env: { PROGLOG_RPC_PORT: "0", PROGLOG_HTTP_PORT: "auto" },
+    env: FREE_PORTS,
   });
   assert.equal(code, 69);
   assert.match(

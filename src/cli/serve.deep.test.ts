@@ -21,6 +21,7 @@ import {
   startServer,
 } from "../../test/support/server.ts";
 import type { CliRun } from "../../test/support/server.ts";
+import { pretendTaken } from "../../test/support/port-guard.ts";
 import { freePort } from "../../test/system/support/ports.ts";
 
 const READY = /^proglog (\S+) ready: http (\S+), grpc (\S+), gossip \S+, data (.+), pid (\d+)$/m;
@@ -181,7 +182,10 @@ describe("dev", () => {
   after(endRuns);
 
   test("--replicas 3 --secure starts one cluster that a client finds by one address", async () => {
-    const run = beginCli(["dev", "--replicas", "3", "--secure"], FREE_PORTS);
+    const run = beginCli(["dev", "--replicas", "3", "--secure"], {
+      ...FREE_PORTS,
+      PROGLOG_KAFKA_PORT: "auto",
+    });
     const [, addresses = ""] = await run.says(/ready: 3 servers, .*grpc (.*), gossip/);
     assert.equal(addresses.split(" ").length, 3);
     const [, kafka = ""] = await run.says(/Kafka clients connect to (.*)/);
@@ -201,16 +205,12 @@ describe("dev", () => {
     assert.doesNotMatch(stderr, /ends-soon/);
   });
 
-  test("--replicas 3 has no Kafka port if another program uses the first one", async () => {
-    // Another test may have the port. Then it is taken, too.
-    const other = createServer().on("error", () => undefined);
-    other.listen(9092, "127.0.0.1");
-    await Promise.race([once(other, "listening"), once(other, "error")]);
-    const run = beginCli(["dev", "--replicas", "3"], FREE_PORTS);
+  test("--replicas 3 has no Kafka port if another program uses the first one", async (t) => {
+    pretendTaken(t, 9092);
+    const run = beginCli(["dev", "--replicas", "3"], { ...FREE_PORTS, PROGLOG_KAFKA_PORT: "" });
     await run.says(/ready: 3 servers/);
     run.signal("SIGTERM");
     const { stderr } = await run.ended;
-    other.close();
     assert.match(stderr, /kafka\.port-taken/);
     assert.doesNotMatch(stderr, /Kafka clients connect to/);
   });

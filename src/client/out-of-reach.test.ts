@@ -3,6 +3,7 @@
  * open.
  */
 import assert from "node:assert/strict";
+import dns from "node:dns";
 import { EventEmitter, once } from "node:events";
 import { type AddressInfo, createServer, type Socket } from "node:net";
 import { describe, test } from "node:test";
@@ -94,7 +95,13 @@ describe("no server is reachable", () => {
     await failsEverywhere(`ipv4:${addresses[0] ?? ""}`, {}, /ECONNREFUSED/);
   });
 
-  test("the host name does not exist", async () => {
+  test("the host name does not exist", async (t) => {
+    // The machine's name server is not ours, and may be out of reach.
+    const error = new Error("getaddrinfo ENOTFOUND missing.invalid");
+    t.mock.method(dns, "lookup", (_host: string, _options: object, done: (of: Error) => void) => {
+      setImmediate(done, error);
+    });
+    t.mock.method(dns.promises, "lookup", () => Promise.reject(error));
     await failsEverywhere("missing.invalid:1", {}, /missing\.invalid:1: .*: correct the address/);
     await failsEverywhere("dns:missing.invalid:1", {}, /missing\.invalid:1/);
   });

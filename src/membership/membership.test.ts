@@ -242,7 +242,7 @@ describe("membership", () => {
     const [ip, versions] = [Uint8Array.of(127, 0, 0, 1), VERSIONS];
     for (let n = 0; n < 600; n++) {
       const name = `forged-${n}`;
-      const claim = { kind: "alive", name, address: { ip, port: 1 + n }, versions } as const;
+      const claim = { kind: "alive", name, address: { ip, port: 1 }, versions } as const;
       const parts = [
         serfCodec.encodePacket({ ...claim, incarnation: 1, meta: new Uint8Array(0) }),
         serfCodec.encodePacket({ kind: "dead", name, incarnation: 1, from: "x" }),

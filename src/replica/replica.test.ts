@@ -98,7 +98,7 @@ test("the replica has the interface that the services use", async () => {
     servers: [
       {
         id: "one",
-        rpcAddress: "127.0.0.1:8400",
+        rpcAddress: "127.0.0.1:1",
         httpAddress: "",
         isLeader: true,
         role: "voter",

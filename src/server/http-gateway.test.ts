@@ -114,7 +114,7 @@ describe("routes of the gateway", () => {
       servers: [
         {
           id: "memory",
-          rpc_addr: "127.0.0.1:8400",
+          rpc_addr: log.rpcAddress,
           http_addr: "",
           is_leader: true,
           role: "voter",

@@ -46,9 +46,9 @@ test("clients of the inner and the outer port get different addresses, even from
   try {
     const [inside, outside] = sessions as [ClientHttp2Session, ClientHttp2Session];
     assert.match(await askServers(outside), new RegExp(OUTSIDE));
-    assert.match(await askServers(inside), /127\.0\.0\.1:8400/);
+    assert.match(await askServers(inside), new RegExp(`127.0.0.1:${server.port}`));
     outside.destroy();
-    assert.match(await askServers(inside), /127\.0\.0\.1:8400/);
+    assert.match(await askServers(inside), new RegExp(`127.0.0.1:${server.port}`));
   } finally {
     for (const session of sessions) session.destroy();
     outer.close();

@@ -27,6 +27,7 @@ import { GrpcServer, Tails } from "../../src/server/index.ts";
 import type { CommitLog, GrpcServerOptions } from "../../src/server/index.ts";
 import { startTelemetry } from "../../src/telemetry/index.ts";
 import type { Telemetry } from "../../src/telemetry/index.ts";
+import { MemoryCommitLog } from "./memory-commit-log.ts";
 
 /** Short helpers for tests. */
 export const bytes = (text: string): Buffer => Buffer.from(text);
@@ -86,6 +87,7 @@ export class LogServer implements AsyncDisposable {
     const server = new LogServer(log, options);
     server.#listener.listen(0, "127.0.0.1");
     await once(server.#listener, "listening");
+    if (log instanceof MemoryCommitLog) log.rpcAddress = `127.0.0.1:${server.port}`;
     return server;
   }
 

@@ -39,6 +39,8 @@ export class MemoryCommitLog implements CommitLog {
   readonly name = "default";
   readonly term = 1;
   lowestOffset = 0;
+  /** The address of the leader, which clients follow. `LogServer` sets its own. */
+  rpcAddress = "127.0.0.1:1";
   /** Called before each proposal. Throw to reject it. */
   onPropose: (() => void) | undefined;
   readonly #options: MemoryCommitLogOptions;
@@ -154,7 +156,7 @@ export class MemoryCommitLog implements CommitLog {
   servers(): ServersInfo {
     const server = {
       id: "memory",
-      rpcAddress: "127.0.0.1:8400",
+      rpcAddress: this.rpcAddress,
       httpAddress: "",
       isLeader: true,
       role: "voter",

@@ -51,6 +51,7 @@ export function freePorts(dataDir: string): Record<string, string> {
   return {
     PROGLOG_HTTP_PORT: "auto",
     PROGLOG_RPC_PORT: "0",
+    PROGLOG_KAFKA_PORT: "auto",
     PROGLOG_BIND_ADDR: "127.0.0.1:0",
     PROGLOG_DATA_DIR: dataDir,
   };

@@ -64,10 +64,17 @@ function startWorker({ namePattern, root, signal }: RunOptions): ChildProcess {
   ];
   return spawn(process.execPath, [...flags, join(here, "worker.ts")], {
     cwd: root,
+    env: workerEnvironment(),
     stdio: ["ignore", "inherit", "inherit", "pipe", "pipe"],
     signal,
     killSignal: "SIGTERM",
   });
+}
+
+/** Without the settings of the developer's shell, which name real servers, files and collectors. */
+function workerEnvironment(): NodeJS.ProcessEnv {
+  const setting = /^(PROGLOG_(?!DEBUG_TELEMETRY$|REQUIRE_ALL$)|OTEL_|CONFIG_DIR$)/;
+  return Object.fromEntries(Object.entries(process.env).filter(([name]) => !setting.test(name)));
 }
 
 /** One process with its files and results. */

@@ -45,6 +45,8 @@ export const FREE_PORTS: Readonly<Record<string, string>> = {
   PROGLOG_RPC_PORT: "0",
   PROGLOG_BIND_ADDR: "127.0.0.1:0",
   PROGLOG_HTTP_PORT: "auto",
+  // Off, as for `agent`. The default of `dev` is 9092.
+  PROGLOG_KAFKA_PORT: "0",
 };
 
 /** Starts a server in its own process; `args` are for example `["agent", "--data-dir", folder]`. */

@@ -5,6 +5,7 @@ import { setImmediate, setTimeout as pause } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 
+import { guardPorts } from "./port-guard.ts";
 import { MARKS_OF_FILE } from "./reporter.ts";
 import { FILES_FD, tell } from "./tally.ts";
 
@@ -25,7 +26,9 @@ const MAY_STAY: ReadonlySet<string> = new Set(["TCPSocketWrap", "TLSWrap", "Pipe
  */
 async function runFiles(): Promise<void> {
   const open = stillOpen();
+  const beginFile = guardPorts();
   for (let path = await nextFile(); path !== ""; path = await nextFile()) {
+    beginFile();
     await load(path);
     // Node runs tests in the order of their creation.
     await test(END, () => undefined);

@@ -62,7 +62,7 @@ export const fixtureOptions: Pick<ReplicaOptions, "replicaId" | "describe"> = {
   describe: () => ({
     clusterId: "c",
     id: "one",
-    rpcAddress: "127.0.0.1:8400",
+    rpcAddress: "127.0.0.1:1",
     httpAddress: "",
     fsyncRelaxed: false,
   }),

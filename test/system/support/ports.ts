@@ -1,12 +1,12 @@
 import { createServer } from "node:net";
 import type { Server } from "node:net";
+import { TEST_PORT_MIN } from "../../support/port-guard.ts";
 
-/**
- * Below the system's range of automatic ports, so that a port is still free when its server
- * restarts.
- */
-const PORT_MIN = 10_000;
 const BLOCK_PORTS = 100;
+/**
+ * The blocks end below the system's range of automatic ports, so that a port is still free when its
+ * server restarts.
+ */
 const BLOCKS = 220;
 
 /**
@@ -37,7 +37,7 @@ export class Ports {
 
   async #claim(): Promise<number[]> {
     for (let tries = 0; tries < BLOCKS; tries++) {
-      const first = PORT_MIN + this.#blockAt * BLOCK_PORTS;
+      const first = TEST_PORT_MIN + this.#blockAt * BLOCK_PORTS;
       this.#blockAt = (this.#blockAt + 1) % BLOCKS;
       const guard = await listenAt(first);
       if (guard === undefined) continue;
