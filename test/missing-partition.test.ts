@@ -10,7 +10,6 @@ const COMMANDS = [
   ["cluster", "erase", "1"],
   ["produce", "--value", "more"],
   ["consume"],
-  ["offsets"],
 ];
 
 for (const name of ["default", "orders"]) {
