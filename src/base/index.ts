@@ -77,6 +77,7 @@ export {
   stampBatch,
 } from "./record-batch.ts";
 export { encodeTexts } from "./record-texts.ts";
+export * from "./printable.ts";
 export { readable, type ValueReader } from "./record-value.ts";
 export * from "./servers.ts";
 export { TableUsage } from "./table-usage.ts";

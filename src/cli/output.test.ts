@@ -1,12 +1,15 @@
 import assert from "node:assert/strict";
 import { PassThrough, Writable } from "node:stream";
 import { describe, test } from "node:test";
-import { startServer } from "../../test/support/server.ts";
+import { commitOffsets } from "../../test/support/consumer-groups.ts";
+import { runCli, startServer } from "../../test/support/server.ts";
+import { ClusterClient } from "../client/index.ts";
 import { FakeLogServer } from "../client/testing/fake-log-server.ts";
 import type { Host } from "./host.ts";
 import { main } from "./program.ts";
 import { runWork } from "./run.ts";
 import type { Work } from "./run.ts";
+import { table } from "./table.ts";
 
 /** Runs a command whose writes to standard output fail with this error code. */
 async function runInto(
@@ -120,8 +123,50 @@ describe("records with control characters", () => {
     assert.equal(lines.printed, "Windows\r\n");
   });
 
+  test("are escaped in JSON in a pipe, which keeps their value", async () => {
+    const odd = `${value}\u007f\u0085\u2028\u202e\u2066\\u009b`;
+    const { printed } = await consumed(odd, ["--json"], {});
+    assert.match(printed, /^[ -~]+\n$/);
+    assert.equal((JSON.parse(printed) as { value: string }).value, odd);
+  });
+
   test("are not changed in a pipe", async () => {
     assert.equal((await consumed(value, [], {})).printed, `${value}\n`);
+  });
+});
+
+describe("names that clients chose", () => {
+  const name = "a\u001b[2J\u007f\u009b2J\u202e\u2028\r\n\t";
+  const printed = async (address: string, ...args: string[]): Promise<string> => {
+    const { code, stdout, stderr } = await runCli([...args, "--address", address]);
+    assert.equal(code, 0, stderr);
+    assert.match(stdout, /^[ -~\n]+$/, args.join(" "));
+    return stdout;
+  };
+
+  test("are printable in tables and in JSON, which keeps them as they are", async (t) => {
+    const { rpcAddress, kafkaAddress = "" } = await startServer(t, { kafkaPort: "auto" });
+    const settings = { [name]: name, myOwner: "a", my_owner: "b" };
+    await using cluster = new ClusterClient(rpcAddress);
+    await cluster.ask("CreateTopic", { name: "orders", partitions: 1, settings });
+    await commitOffsets(kafkaAddress, name, { topic: "orders", committed: [0] });
+    const json = async (...args: string[]): Promise<Record<string, unknown>> =>
+      JSON.parse(await printed(rpcAddress, ...args, "--json")) as Record<string, unknown>;
+    assert.deepEqual((await json("topic", "list", "orders"))["settings"], settings);
+    assert.equal((await json("group", "list"))["name"], name);
+    assert.equal((await json("group", "describe", name))["name"], name);
+    assert.equal((await printed(rpcAddress, "group", "list")).split("\n").length, 3);
+    await printed(rpcAddress, "topic", "list");
+    await printed(rpcAddress, "group", "describe", name);
+  });
+
+  test("do not widen all rows of a table", () => {
+    const lines = table([
+      ["group", "state"],
+      ["g".repeat(30_000), "Empty"],
+      ["b", "Empty"],
+    ]);
+    assert.equal(lines.split("\n").at(-1), "b      Empty");
   });
 });
 

@@ -1,6 +1,5 @@
-import { ProglogError } from "../base/index.ts";
+import { printableLines, ProglogError } from "../base/index.ts";
 import type { Host } from "./host.ts";
-import { printableLines } from "./terminal-text.ts";
 
 /** Small writes are collected up to this size, for at most one turn of the event loop. */
 const CHUNK_BYTES = 64 * 1024;
@@ -10,8 +9,9 @@ const CHUNK_BYTES = 64 * 1024;
  * (`proglog consume | head`) or a write fails (a full disk, which sets `failure`), `onClosed` is called once and later
  * writes are dropped.
  *
- * On a terminal, control characters are printed as escapes such as \u001b, because a record could otherwise change the
- * display or send input. Pipes and files get all bytes unchanged.
+ * Control characters are printed as escapes such as \u001b, because a record or a name could otherwise change the
+ * display or send input. That includes text and JSON in a pipe, which often ends at a terminal. Only `write` passes
+ * bytes to pipes and files unchanged.
  */
 export class Output {
   readonly #stream: Host["stdout"];
@@ -45,16 +45,12 @@ export class Output {
 
   /** Adds text, as UTF-8, or bytes. Does not wait, so that many small records are cheap. */
   write(data: string | Uint8Array): void {
-    if (this.#closed) return;
-    const part = this.#stream.isTTY === true ? shown(data) : bytesOf(data);
-    this.#parts.push(part);
-    this.#partsBytes += part.length;
-    if (this.#partsBytes >= CHUNK_BYTES) this.#send();
-    else this.#scheduled ??= setImmediate(() => this.#send());
+    this.#add(this.#stream.isTTY === true ? shown(data) : bytesOf(data));
   }
 
+  /** Adds text for people, or a JSON text, whose value the escapes do not change. */
   line(text: string): void {
-    this.write(`${text}\n`);
+    this.#add(Buffer.from(`${printableLines(text)}\n`));
   }
 
   /** Writes one line of JSON. Names become `snake_case`, as in the HTTP API. */
@@ -72,6 +68,14 @@ export class Output {
     this.#send();
     if (this.#unwritten === 0 || this.#closed) return;
     await new Promise<void>((resolve) => this.#drained.push(resolve));
+  }
+
+  #add(part: Buffer): void {
+    if (this.#closed) return;
+    this.#parts.push(part);
+    this.#partsBytes += part.length;
+    if (this.#partsBytes >= CHUNK_BYTES) this.#send();
+    else this.#scheduled ??= setImmediate(() => this.#send());
   }
 
   #send(): void {
@@ -109,11 +113,17 @@ function unwritable(cause: Error): ProglogError {
   return new ProglogError("STORAGE_FAILED", message, { cause });
 }
 
+/** Fields whose objects have names that users chose: the settings of a topic, and the tags of a member. */
+const NAMED_BY_USERS: ReadonlySet<string> = new Set(["settings", "tags"]);
+
 function namesInSnakeCase(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(namesInSnakeCase);
   if (typeof value !== "object" || value === null) return value;
   return Object.fromEntries(
-    Object.entries(value).map(([name, field]) => [inSnakeCase(name), namesInSnakeCase(field)]),
+    Object.entries(value).map(([name, field]) => [
+      inSnakeCase(name),
+      NAMED_BY_USERS.has(name) ? field : namesInSnakeCase(field),
+    ]),
   );
 }
 

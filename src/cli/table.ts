@@ -1,11 +1,17 @@
-import { printable } from "./terminal-text.ts";
+import { printable } from "../base/index.ts";
+
+/** A longer cell does not widen its column: one long name would be paid for in every row. */
+const COLUMN_CHARS_MAX = 250;
 
 /** Formats rows as aligned columns. Columns with only numbers below the heading are aligned right. */
 export function table(cells: readonly (readonly string[])[]): string {
   const rows = cells.map((row) => row.map(printable));
   const columns = rows[0]?.length ?? 0;
   const widths = Array.from({ length: columns }, (_, column) =>
-    Math.max(...rows.map((row) => row[column]?.length ?? 0)),
+    rows.reduce((width, row) => {
+      const length = row[column]?.length ?? 0;
+      return length > COLUMN_CHARS_MAX ? width : Math.max(width, length);
+    }, 0),
   );
   const isNumeric = widths.map((_, column) =>
     rows.slice(1).every((row) => /^[\d.,]+$/.test(row[column] ?? "")),

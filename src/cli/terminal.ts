@@ -1,7 +1,7 @@
 import { styleText } from "node:util";
+import { printable } from "../base/index.ts";
 import type { LogLevel, Observer } from "../base/index.ts";
 import type { Host } from "./host.ts";
-import { printable } from "./terminal-text.ts";
 
 const LEVELS: readonly LogLevel[] = ["debug", "info", "warn", "error"];
 

@@ -75,6 +75,14 @@ describe("a log line", () => {
     }
   }
 
+  test("has no half of a character, and no escape that stands for another character", () => {
+    const errorOf = (error: string): unknown =>
+      (JSON.parse(logged("json", { error })) as Fields)["error"];
+    assert.equal(errorOf("\ud800 \u{e0041}"), "\\ud800 \\udb40\\udc41");
+    const start = "x".repeat(limits.logFieldCharsMax - 1);
+    assert.equal(errorOf(`${start}🍏`), `${start}…`);
+  });
+
   const secrets: readonly [name: string, value: string][] = [
     ["value", "what a client stored"],
     ["record.value", "what a client stored"],

@@ -1,4 +1,4 @@
-import { limits } from "../base/index.ts";
+import { limits, printableField, textPrefix } from "../base/index.ts";
 import type { Fields } from "../base/index.ts";
 
 /** Names of fields that may contain secrets or clients' data. Compared in lower case. */
@@ -9,12 +9,6 @@ const REDACTED = "[redacted]";
 /** A private key in PEM, and the credentials of an `Authorization` header. */
 const SECRET_TEXT =
   /-----BEGIN[^-]*PRIVATE KEY-----[^]*?(?:-----END[^-]*-----|$)|\b(?:Bearer|Basic) +[\w+/=.~-]{8,}/gi;
-
-/**
- * Characters that a terminal or a line reader may interpret: control characters, other line ends,
- * and changes of the text direction.
- */
-const CONTROL = /[\p{Cc}\p{Cf}\p{Zl}\p{Zp}]/gu;
 
 /** Removes secrets and control characters from fields, and limits their length. */
 export function redacted(fields: Fields): Record<string, string | number | boolean> {
@@ -30,11 +24,6 @@ export function redacted(fields: Fields): Record<string, string | number | boole
 /** Converts text to one line without secrets and control characters, with a limited length. */
 export function plainText(text: string): string {
   const { logFieldCharsMax } = limits;
-  const cut = text.length > logFieldCharsMax ? `${text.slice(0, logFieldCharsMax)}…` : text;
-  return cut.replace(SECRET_TEXT, REDACTED).replace(CONTROL, escaped);
-}
-
-function escaped(character: string): string {
-  if (character === "\n") return "\\n";
-  return `\\u${(character.codePointAt(0) ?? 0).toString(16).padStart(4, "0")}`;
+  const cut = text.length > logFieldCharsMax ? `${textPrefix(text, logFieldCharsMax)}…` : text;
+  return printableField(cut.replace(SECRET_TEXT, REDACTED));
 }

@@ -11,6 +11,33 @@ function textOf(registry: Registry): string {
 }
 
 describe("metrics", () => {
+  test("each name of a client has its own series, in one line of printable text", () => {
+    const names = [
+      ...['a"} 1\nproglog_ready 0', "a\\", "a\\n", "a\n", "a\r", "a\r\n", "a\t", "a\u0000"],
+      ...[
+        "\u001b[2J",
+        "\\u001b[2J",
+        "\\\u001b[2J",
+        "\\u005cu001b[2J",
+        "\u007f\u009b",
+        "\u202e\u2028",
+      ],
+      ...["a\ud83d", "a\ud83e", "a\ufffd", "a\\ud83d", "é 🍏"],
+    ];
+    const registry = new Registry();
+    for (const [at, group] of names.entries()) registry.gauge("lag", at, { group });
+    const text = Buffer.from(textOf(registry)).toString();
+    assert.doesNotMatch(text, /(?!\n)[\p{Cc}\p{Zl}\p{Bidi_Control}]/u);
+    const samples = text.matchAll(/^proglog_lag\{group=("(?:[^"\\]|\\["\\n])*")\} \d+$/gm);
+    const labels = Array.from(samples, ([, quoted = ""]) => JSON.parse(quoted) as string);
+    const unescaped = (label: string): string =>
+      label.replace(/\\u[\da-f]{4}/g, (escape) => JSON.parse(`"${escape}"`) as string);
+    assert.deepEqual(labels.map(unescaped), names);
+    assert.deepEqual([labels[2], labels.at(-1)], ["a\\n", "é 🍏"]);
+    for (const group of names) registry.gauge("lag", undefined, { group });
+    assert.doesNotMatch(textOf(registry), /proglog_lag/);
+  });
+
   test("counters add, gauges are set, histograms count in buckets", () => {
     const registry = new Registry();
     registry.count("things_total", 2);

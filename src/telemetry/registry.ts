@@ -1,4 +1,4 @@
-import { limits } from "../base/index.ts";
+import { limits, printableLabel } from "../base/index.ts";
 import type { Labels } from "../base/index.ts";
 import { definitionOf, DEFINITIONS } from "./catalogue.ts";
 import type { Definition, MetricKind } from "./catalogue.ts";
@@ -6,6 +6,7 @@ import { Distribution } from "./distribution.ts";
 
 /** The values of one metric for one set of labels. */
 export interface Series {
+  /** Escaped, because clients choose some values. */
   readonly labels: Labels;
   /** For counters and gauges. */
   value: number;
@@ -125,7 +126,10 @@ class SeriesOfMetric {
   #make(labels: Labels): Series {
     const { bounds } = this.definition;
     const distribution = bounds === undefined ? undefined : new Distribution(bounds);
-    return { labels: { ...labels }, value: 0, distribution };
+    const shown = Object.entries(labels).map(
+      ([name, value]) => [name, printableLabel(value)] as const,
+    );
+    return { labels: Object.fromEntries(shown), value: 0, distribution };
   }
 }
 

@@ -1,4 +1,4 @@
-import { limits } from "../base/index.ts";
+import { limits, printableField } from "../base/index.ts";
 import type { Clock, Fields, LogLevel, Observer } from "../base/index.ts";
 
 const LEVELS: readonly LogLevel[] = ["debug", "info", "warn", "error"];
@@ -37,7 +37,7 @@ export class IpcLog implements Observer {
     this.#next.log(level, event, fields);
     const facts = Object.entries(fields).map(([name, value]) => ` ${name}=${String(value)}`);
     const at = new Date(this.#clock.now()).toISOString().slice(0, 19).replace("T", " ");
-    const text = `${at.replaceAll("-", "/")} [${SHOWN[level]}] proglog: ${event}${facts.join("")}`;
+    const text = `${at.replaceAll("-", "/")} [${SHOWN[level]}] proglog: ${event}${printableField(facts.join(""))}`;
     if (this.#lines.length >= limits.ipcLogLinesMax) this.#lines.shift();
     this.#lines.push({ level, text });
     for (const listener of this.#listeners) listener({ level, text });

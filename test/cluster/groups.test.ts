@@ -15,7 +15,9 @@ async function lagsOf({ httpAddress = "" }: Agent): Promise<[group: string, lag:
     /^proglog_consumer_group_lag_records\{group="((?:[^"\\]|\\.)*)",topic="default"\} (\d+)$/gm,
   );
   const unescaped = (label: string): string =>
-    label.replace(/\\(.)/g, (_, character) => (character === "n" ? "\n" : String(character)));
+    label
+      .replace(/\\(.)/g, (_, character) => (character === "n" ? "\n" : String(character)))
+      .replaceAll("\\u001b", "\u001b");
   return Array.from(lines, ([, label = "", lag]) => [unescaped(label), Number(lag)]);
 }
 

@@ -107,5 +107,5 @@ function printFiles(
   files: { readonly cert: string; readonly key: string },
 ): void {
   if (json) out.json(files);
-  else for (const file of [files.cert, files.key]) out.line(file);
+  else for (const file of [files.cert, files.key]) out.write(`${file}\n`);
 }

@@ -1,5 +1,6 @@
 import { Option } from "commander";
 import type { Command } from "commander";
+import { printable } from "../../base/index.ts";
 import type { ClusterClient, GroupDetails, GroupSummary, Position } from "../../client/index.ts";
 import { position, POSITIONS, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
 import { counted } from "../counted.ts";
@@ -7,7 +8,6 @@ import { addOperatorCommand, clientOf } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
 import type { Context, Run } from "../run.ts";
 import { table } from "../table.ts";
-import { printable } from "../terminal-text.ts";
 
 const GROUP_HEADINGS = ["group", "state", "members", "lag"];
 const MEMBER_HEADINGS = ["member", "client id", "host"];
