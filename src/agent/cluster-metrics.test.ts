@@ -24,6 +24,7 @@ function gaugesOf(isLeading: boolean): Map<string, number | undefined> {
   ]);
   const replica = {
     ...{ replicaId: 1, isLeading, onChange: () => () => undefined },
+    appends: { reportTables: () => undefined },
     members: {
       matched: (id: number) => matched.get(id),
       missedMs: (id: number) => missedMs.get(id) ?? 0,

@@ -33,6 +33,7 @@ export class ClusterMetrics {
     gauge("damaged", damaged ? 1 : 0);
     gauge("replication_lag_entries", this.#lagEntries());
     gauge("voters_unheard", this.#votersUnheard());
+    this.#replica.appends.reportTables();
   }
 
   /** Committed entries that the slowest follower lacks. 0 on servers that are not the leader. */

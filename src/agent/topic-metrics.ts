@@ -1,4 +1,4 @@
-import { limits, TableUsage } from "../base/index.ts";
+import { limits } from "../base/index.ts";
 import type { Labels, Observer } from "../base/index.ts";
 import type { Partition, TopicTable } from "../log/index.ts";
 
@@ -15,13 +15,11 @@ interface Shown {
 export class TopicMetrics {
   readonly #topics: () => TopicTable;
   readonly #observer: Observer;
-  readonly #usage: TableUsage;
   #shown: ReadonlyMap<string, Shown> = new Map();
 
   constructor(topics: () => TopicTable, observer: Observer) {
     this.#topics = topics;
     this.#observer = observer;
-    this.#usage = new TableUsage(observer, "partitions", "Delete topics that are not used.");
   }
 
   /** Updates the gauges. */
@@ -29,7 +27,6 @@ export class TopicMetrics {
     const topics = this.#topics();
     this.#observer.gauge("topics", topics.size);
     this.#observer.gauge("topic_partitions", topics.partitionCount);
-    this.#usage.report(topics.partitionCount / limits.partitionsMax);
     const shown = new Map<string, Shown>();
     for (const partition of oldestPartitions(topics)) {
       const { topic, partition: number } = partition;

@@ -1,4 +1,4 @@
-/** The limits of the tables of idempotent producers. `limits` has them with all others. */
+/** The limits of the tables that producers fill. `limits` has them with all others. */
 const MiB = 1024 * 1024;
 
 /** Idempotent producers in the table; the least recently used is dropped first. */
@@ -21,3 +21,14 @@ export const producersShare = 1_000;
 export const producerPartitionBytesMax: number = 10 * MiB;
 /** A producer's batches in a topic are remembered at least this long: twice a client's retries. */
 export const producerPartitionKeptMs = 120_000;
+/**
+ * Rows that this table has dropped, and that each replica still has in its memory. The subject with
+ * the most loses its own first.
+ */
+export const producerPartitionsDroppedMax = 10_000;
+
+/**
+ * Topics beyond `partitionsMax` and `topicStateBytesMax` that subjects can create on first use, after
+ * another subject has filled the table. They need at most 1 MiB.
+ */
+export const topicsReserved = 2_000;

@@ -46,6 +46,8 @@ import type { ProducerTable } from "./producers.ts";
 import { Proposal, proposalBytes, ProposalQueue } from "./proposals.ts";
 import type { BatchesContent, Content, ProducerContent } from "./proposals.ts";
 import { Refusals } from "./refusals.ts";
+import { TableReports } from "./table-reports.ts";
+import { TopicCreators } from "./topic-creators.ts";
 
 export interface AppendsParts {
   readonly log: ReplicaLog;
@@ -96,6 +98,8 @@ export class Appends {
    */
   readonly #refusals = new Refusals(this.#queue);
   readonly #decisions: Decisions;
+  readonly #producers: ProducerTable;
+  readonly #tables: TableReports;
   readonly #ordered: OrderedAppends;
   readonly #traces = new AppendTraces();
 
@@ -125,8 +129,12 @@ export class Appends {
         consensus.wake();
       },
     });
+    const creators = new TopicCreators();
+    this.#producers = parts.producers;
+    this.#tables = new TableReports({ ...parts, creators });
     this.#decisions = new Decisions({
       ...parts,
+      creators,
       queue: this.#queue,
       answers: this.#answers,
       refusals: this.#refusals,
@@ -292,8 +300,16 @@ export class Appends {
     if (this.#queue.length > 0) {
       this.#decideGroup();
       this.#traces.decided();
+      this.#tables.report(this.isLeading);
     }
     this.#refusals.seal(() => this.#confirm());
+  }
+
+  /** Updates the gauges of the tables that clients share. */
+  reportTables(): void {
+    // Batches cease to be recent also while nothing is appended.
+    if (this.isLeading) this.#producers.beginTurn(this.#consensus.nextPlace.appendedAt);
+    this.#tables.report(this.isLeading);
   }
 
   #decideGroup(): void {

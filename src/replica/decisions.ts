@@ -40,6 +40,7 @@ import type {
   TopicContent,
 } from "./proposals.ts";
 import type { Refusals } from "./refusals.ts";
+import type { TopicCreators } from "./topic-creators.ts";
 import { TopicRules } from "./topic-rules.ts";
 
 /** Creating a topic takes as long as this number of appends, and turns should be short. */
@@ -51,6 +52,7 @@ export interface DecisionsParts {
   /** The table that was passed to the log when it was opened; the log applies each entry to it. */
   readonly producers: ProducerTable;
   readonly olderServers: () => readonly string[];
+  readonly creators: TopicCreators;
   readonly queue: ProposalQueue;
   readonly answers: Answers;
   readonly refusals: Refusals;
@@ -119,8 +121,8 @@ export class Decisions {
     this.#lastIndex = lastIndex;
     this.#firstIndex = lastIndex + 1;
     this.#nextOffset = nextPlace.baseOffset;
-    this.#topics.beginTurn();
-    this.#producers.beginTurn();
+    this.#topics.beginTurn(turn.term);
+    this.#producers.beginTurn(turn.appendedAt);
     try {
       this.#decideWaiting(turn);
       this.#handOver(turn);
@@ -148,7 +150,7 @@ export class Decisions {
       const created = this.#createMissing(head, turn);
       if (created === undefined) return;
       count += created * PROPOSALS_PER_TOPIC;
-      const partition = head.to && this.#topics.partitionFor(head.to, turn.admission);
+      const partition = head.to && this.#topics.partitionFor(head.to, head.subject, turn.admission);
       if (partition instanceof ProglogError) {
         this.#queue.shift();
         count += 1;
@@ -187,12 +189,15 @@ export class Decisions {
   #createMissing(proposal: Proposal, turn: Turn): number | undefined {
     if (this.#hasTopicChange && !this.#handOver(turn)) return undefined;
     if (turn.admission !== undefined) return 0;
-    const missing = this.#topics.missing(proposal);
-    for (const change of missing) {
+    // The usual append has nothing to create.
+    if (proposal.to?.create !== true && proposal.content.kind !== "batches") return 0;
+    let count = 0;
+    for (const change of this.#topics.missing(proposal)) {
+      count += 1;
       this.#appendTopic(change, turn);
       if (!this.#handOver(turn)) return undefined;
     }
-    return missing.length;
+    return count;
   }
 
   /** Before the first entry about topics, so that older versions refuse the log. */
@@ -259,6 +264,7 @@ export class Decisions {
     this.#entries = [];
     this.#parts.forget();
     this.#ahead.clear();
+    this.#producers.releaseAll();
     this.#hasNewProducer = false;
     this.#hasTopicChange = false;
     return this.#consensus.append(entries);
@@ -300,7 +306,6 @@ export class Decisions {
     const tail = { lastIndex: this.#tailIndex, nextOffset };
     const target = partition && {
       partition,
-      nowMs: turn.appendedAt,
       isDeleted: this.#isDeleted,
       acceptsAnySequence: proposal.adoptsProducer,
     };
@@ -311,6 +316,10 @@ export class Decisions {
         ? APPEND
         : this.#producers.decide(given, recordCount, turn.committedIndex, subject, target),
     );
+    if (decision.kind === "append" && stamp !== undefined && partition !== undefined) {
+      const error = this.#producers.reserve(stamp, partition, turn.appendedAt);
+      if (error !== undefined) return { kind: "refuse", error, waitIndex: tail.lastIndex };
+    }
     if (decision.kind !== "repeat" || stamp === undefined) return decision;
     const { batch } = decision;
     const payload = this.#payloads[batch.index - this.#firstIndex];
@@ -386,7 +395,7 @@ export class Decisions {
     const appended: AppendedBatch[] = [];
     const parts: TopicPart[] = [];
     for (const { to, batch, expectedOffset } of content.batches) {
-      const partition = this.#topics.partitionFor(to, turn.admission);
+      const partition = this.#topics.partitionFor(to, proposal.subject, turn.admission);
       if (partition instanceof ProglogError) {
         this.#refuse(proposal, turn, partition, this.#tailIndex);
         return;

@@ -23,6 +23,7 @@ import {
 } from "./forward-codec.ts";
 import type { ForwardedAppend, ForwardRequest, ForwardResult } from "./forward-codec.ts";
 import type { LocalAppends } from "./forwarding.ts";
+import { SharedMap } from "./shared-map.ts";
 
 /** Continues a trace from another server's `traceparent`. Returns undefined if tracing is off. */
 export type ResumeTrace = (traceparent: string) => Span | undefined;
@@ -49,7 +50,7 @@ interface FollowedStream {
  */
 export class ForwardedAppends {
   readonly #parts: ForwardedParts;
-  readonly #streams = new Map<string, FollowedStream>();
+  readonly #streams = new SharedMap<FollowedStream>(limits.forwardedStreamsMax);
   #term = 0;
 
   constructor(parts: ForwardedParts) {
@@ -143,7 +144,7 @@ export class ForwardedAppends {
     return { kind: "appended", answer };
   }
 
-  #streamOf({ stream }: ForwardedAppend, from: ReplicaId): AppendStream {
+  #streamOf({ stream, subject }: ForwardedAppend, from: ReplicaId): AppendStream {
     // Appends without a stream have no order among each other.
     if (stream === undefined) return {};
     const key = `${from}/${stream.id}`;
@@ -160,15 +161,8 @@ export class ForwardedAppends {
       throw error;
     }
     known.next += 1;
-    // Evicts the least recently used stream. Later appends of an evicted stream are refused.
-    this.#streams.delete(key);
-    this.#streams.set(key, known);
-    if (this.#streams.size > limits.forwardedStreamsMax) {
-      for (const [oldest] of this.#streams) {
-        this.#streams.delete(oldest);
-        break;
-      }
-    }
+    // Later appends of a stream that the map has dropped are refused.
+    this.#streams.set(key, subject, known);
     return known.stream;
   }
 }

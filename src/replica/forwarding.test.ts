@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import {
   encodeBatch,
+  limits,
   ProglogError,
   seededRandom,
   silentObserver,
@@ -335,6 +336,21 @@ describe("appends from other servers", () => {
     local.refusal = undefined;
     assert.deepEqual(await codes(at.answer(request(3, 1), 6), 1), [refused]);
     assert.equal(local.appended.length, 3);
+  });
+
+  test("go on while another subject opens more streams than the leader tracks", async () => {
+    const { at } = leading();
+    await at.answer(request(3, 0), 5);
+    const [first = assert.fail()] = decodeForwardRequest(request(3, 0)).appends;
+    for (let id = 100; id < 1.5 * limits.forwardedStreamsMax;) {
+      const appends = Array.from({ length: limits.forwardAppendsMax }, () => ({
+        ...first,
+        subject: "other",
+        stream: { id: id++, position: 0 },
+      }));
+      await at.answer(encodeForwardRequest({ term: 3, timeoutMs: 1_000, appends }), 5);
+    }
+    assert.deepEqual(await codes(at.answer(request(3, 1), 5), 1), ["appended"]);
   });
 
   test("are refused if their stream was forgotten and they are not its first", async () => {

@@ -22,6 +22,22 @@ export class ProducerShares {
     this.#share = share;
   }
 
+  get ownerCount(): number {
+    return this.#byOwner.size;
+  }
+
+  /** The owner with the most producers; empty if there is none. */
+  largestOwner(): string {
+    let largest = "";
+    let most = 0;
+    for (const [owner, { size }] of this.#byOwner) {
+      if (size <= most) continue;
+      largest = owner;
+      most = size;
+    }
+    return largest;
+  }
+
   /** Adds the most recently used producer. */
   add(producer: Producer): void {
     let owned = this.#byOwner.get(producer.owner);

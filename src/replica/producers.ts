@@ -1,4 +1,5 @@
 import {
+  assert,
   concatBytes,
   getU32,
   limits,
@@ -25,8 +26,6 @@ import { ProducerShares } from "./producer-shares.ts";
 /** The partition of a topic for which a batch is decided. */
 export interface ProducerTarget {
   readonly partition: PartitionId;
-  /** Milliseconds since 1970. */
-  readonly nowMs: number;
   readonly isDeleted: (topicId: number) => boolean;
   /** Kafka's rule: the first batch that is known there may have any sequence. */
   readonly acceptsAnySequence?: boolean | undefined;
@@ -43,8 +42,6 @@ export type ProducerDecision =
   | { readonly kind: "refuse"; readonly error: ProglogError };
 
 export const APPEND: ProducerDecision = { kind: "append" };
-
-/** Sequences are int32 in a RecordBatch (0..2^31−1) and wrap to 0. */
 
 interface MutableProducer extends Producer {
   lastIndex: number;
@@ -87,17 +84,19 @@ export class ProducerTable implements SideState {
   readonly #byId = new Map<number, MutableProducer>();
   readonly #idByName = new Map<string, number>();
   readonly #shares: ProducerShares;
-  /** The number of times that this turn may look through all their batches in topics. */
-  #searchesLeft = 0;
+  /** How often each subject has looked through all their batches in topics in this turn. */
+  readonly #searches = new Map<string, number>();
   /** Their batches in topics. */
-  readonly #partitions = new ProducerPartitions();
+  readonly #partitions: ProducerPartitions;
 
   constructor(
     producersMax: number = limits.producersMax,
     share: number = Math.min(limits.producersShare, producersMax),
+    partitionBytesMax: number = limits.producerPartitionBytesMax,
   ) {
     this.#producersMax = producersMax;
     this.#shares = new ProducerShares(share);
+    this.#partitions = new ProducerPartitions(partitionBytesMax);
   }
 
   get size(): number {
@@ -108,9 +107,35 @@ export class ProducerTable implements SideState {
     return this.#byId.get(id);
   }
 
-  /** Call this before the decisions of a turn. */
-  beginTurn(): void {
-    this.#searchesLeft = SEARCHES_PER_TURN;
+  /** The use of the table of batches in topics, as of the last `beginTurn`. */
+  get batchesUsage(): ProducerPartitions["usage"] {
+    return this.#partitions.usage;
+  }
+
+  /** Call this before the decisions of a turn, with the time of its entries. */
+  beginTurn(nowMs: number): void {
+    if (this.#searches.size > 0) this.#searches.clear();
+    this.#partitions.beginTurn(nowMs);
+  }
+
+  /**
+   * Reserves the room to remember a batch for a topic, after `decide` has accepted it. Returns
+   * `RESOURCE_EXHAUSTED` if the owner of its producer has used up its share (`RecentBatches`).
+   */
+  reserve({ id }: ProducerStamp, partition: PartitionId, nowMs: number): ProglogError | undefined {
+    const producer = this.#byId.get(id);
+    assert(producer !== undefined, "the producer of an accepted batch is known");
+    const isAlone = this.#shares.ownerCount === 1;
+    if (this.#partitions.reserve(producer, partition, { isAlone, nowMs })) return undefined;
+    return exhausted(
+      "the producers of this client have written to too many partitions in the last two minutes; " +
+        "retry later, or use fewer producers",
+    );
+  }
+
+  /** Call this when the log gets the batches for which room was reserved. */
+  releaseAll(): void {
+    this.#partitions.releaseAll();
   }
 
   /**
@@ -129,7 +154,7 @@ export class ProducerTable implements SideState {
    *
    * Sequences are counted separately in each partition of a topic. `to` is that partition; without
    * it, the batch is for `default`. In a topic, `UNKNOWN_PRODUCER` also means that its batches there
-   * were forgotten, and `RESOURCE_EXHAUSTED` that too many are remembered.
+   * were forgotten, and `RESOURCE_EXHAUSTED` that this cannot be found out in this turn.
    */
   decide(
     stamp: ProducerStamp,
@@ -162,12 +187,10 @@ export class ProducerTable implements SideState {
       return refuse("PRODUCER_FENCED", message, stamp);
     }
     const batches = this.#batchesOf(producer, to?.partition);
-    if (to !== undefined && batches.length === 0) return this.#decideFirst(stamp, to);
+    if (to !== undefined && batches.length === 0) return this.#decideFirst(stamp, producer, to);
     const expected = nextSequence(batches);
     if (stamp.sequence === expected) {
-      if (isFull(batches, committedIndex)) return tooManyInFlight(stamp);
-      const grows = to !== undefined && batches.length < limits.producerBatchesMax;
-      return grows && this.#partitions.isFull(to.nowMs) ? tooManyPairs() : APPEND;
+      return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
     // The table has all batches since the producer became known there, so an earlier one is missing.
     const isFirstMissing =
@@ -179,15 +202,18 @@ export class ProducerTable implements SideState {
    * Decides on the first known batch of a producer in a partition of a topic. After the deletion of a
    * topic, its producers go on with their sequences in a new one.
    */
-  #decideFirst(stamp: ProducerStamp, to: ProducerTarget): ProducerDecision {
-    const { partition, nowMs, isDeleted } = to;
-    const isContinuing = stamp.sequence !== 0 && to.acceptsAnySequence !== true;
-    if (isContinuing && this.#searchesLeft-- <= 0) return tooManyPairs();
-    if (isContinuing && !this.#partitions.continues(stamp, partition, isDeleted)) {
-      const message = `the batches of producer ${stamp.id} in this topic have expired`;
-      return refuse("UNKNOWN_PRODUCER", message, stamp);
+  #decideFirst(stamp: ProducerStamp, { owner }: Producer, to: ProducerTarget): ProducerDecision {
+    if (stamp.sequence === 0 || to.acceptsAnySequence === true) return APPEND;
+    const searches = this.#searches.get(owner) ?? 0;
+    if (searches >= SEARCHES_PER_TURN) {
+      const message =
+        "too many batches continue sequences that their topics do not have; retry later";
+      return { kind: "refuse", error: exhausted(message) };
     }
-    return this.#partitions.isFull(nowMs) ? tooManyPairs() : APPEND;
+    this.#searches.set(owner, searches + 1);
+    if (this.#partitions.continues(stamp, to.partition, to.isDeleted)) return APPEND;
+    const message = `the batches of producer ${stamp.id} in this topic have expired`;
+    return refuse("UNKNOWN_PRODUCER", message, stamp);
   }
 
   #batchesOf(producer: Producer, partition: PartitionId | undefined): readonly ProducerBatch[] {
@@ -217,7 +243,11 @@ export class ProducerTable implements SideState {
    */
   nextIdentity(name: string, index: number, subject?: string): ProducerCreated {
     const stored = storedName(name, ownerOf(subject), index);
-    if (name === "") {
+    // Checks the producer without an owner first. The new entry then ends both the producer whose
+    // id it reuses and the one with the same stored name.
+    const known =
+      name === "" ? undefined : (this.#named(storedName(name, "", index)) ?? this.#named(stored));
+    if (known === undefined) {
       // A producer of another cluster may have this id (`adopted`), and is fenced.
       const other = this.#byId.get(index);
       if (other === undefined || other.epoch >= PRODUCER_EPOCH_MAX) {
@@ -225,10 +255,6 @@ export class ProducerTable implements SideState {
       }
       return { id: index, epoch: other.epoch + 1, name: stored };
     }
-    // Checks the producer without an owner first. The new entry then ends both the producer whose
-    // id it reuses and the one with the same stored name.
-    const known = this.#named(storedName(name, "", index)) ?? this.#named(stored);
-    if (known === undefined) return { id: 0, epoch: 0, name: stored };
     // All epochs are used, so the id cannot be reused. The equal stored name ends the old producer.
     if (known.epoch >= PRODUCER_EPOCH_MAX) return { id: 0, epoch: 0, name: known.name };
     return { id: known.id, epoch: known.epoch + 1, name: stored };
@@ -292,13 +318,15 @@ export class ProducerTable implements SideState {
     const start = hasTopics ? TOPICS_HEAD_BYTES : 0;
     const end = hasTopics ? TOPICS_HEAD_BYTES + getU32(bytes, 4) : bytes.length;
     const producers = decodeProducers(bytes.subarray(start, end));
-    this.#partitions.restore(bytes.subarray(end));
     this.#byId.clear();
     this.#idByName.clear();
     this.#shares.clear();
     for (const producer of producers) {
       this.#insert({ ...producer, batches: [...producer.batches] });
     }
+    // Rows outlive their producers, and the owner with the most producers loses them first.
+    const largest = this.#shares.largestOwner();
+    this.#partitions.restore(bytes.subarray(end), (id) => this.#byId.get(id)?.owner ?? largest);
   }
 
   #applyBatch(entry: Entry): void {
@@ -317,10 +345,7 @@ export class ProducerTable implements SideState {
       const header = readBatchHeader(part.batch);
       const producer = header.producerId < 0 ? undefined : this.#byId.get(header.producerId);
       if (producer?.epoch !== header.producerEpoch) continue;
-      const batches = this.#partitions.batchesOf(producer, part);
-      // The first one that is known can have any sequence: see `#decideFirst`.
-      if (batches.length > 0 && header.baseSequence !== nextSequence(batches)) continue;
-      this.#partitions.add(producer, part, batchIn(entry, header));
+      if (!this.#partitions.add(producer, part, batchIn(entry, header))) continue;
       // Several parts of one entry may be of one producer, and the table is sorted by last index.
       if (producer.lastIndex < entry.index) this.#used(producer, entry.index);
     }
@@ -454,11 +479,8 @@ function otherRecords(stamp: ProducerStamp, expected: number): ProglogError {
   return refusal("SEQUENCE_GAP", text, stamp, expected);
 }
 
-function tooManyPairs(): ProducerDecision {
-  const message =
-    "too many producers have written to too many topics in the last two minutes; retry later";
-  const error = new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
-  return { kind: "refuse", error };
+function exhausted(message: string): ProglogError {
+  return new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
 }
 
 function tooManyInFlight(stamp: ProducerStamp): ProducerDecision {

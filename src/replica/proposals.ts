@@ -87,7 +87,7 @@ export class Proposal {
   readonly stream: AppendStream | undefined;
   /** Its producer is accepted by Kafka's rule (`AppendOptions.adoptsProducer`). */
   readonly adoptsProducer: boolean;
-  /** The caller's subject; set only for stamped appends and new producers. */
+  /** The caller's subject, to which its producers and its new topics count. */
   readonly subject: string | undefined;
   /** The size as used by all limits. */
   readonly bytes: number;
@@ -119,8 +119,7 @@ export class Proposal {
     this.to = options.to;
     this.stream = options.stream;
     this.adoptsProducer = options.adoptsProducer === true;
-    const isOwned = options.stamp !== undefined || content.kind === "producer";
-    this.subject = isOwned ? options.origin?.subject : undefined;
+    this.subject = options.origin?.subject;
     this.signal = options.signal;
     this.bytes = bytes;
     this.#resolve = resolve;

@@ -1,14 +1,23 @@
-import { ProglogError, TOPICS_LEVEL, unknownPartition, unknownTopic } from "../base/index.ts";
+import {
+  GROUPS_TOPIC,
+  ProglogError,
+  TOPICS_LEVEL,
+  unknownPartition,
+  unknownTopic,
+} from "../base/index.ts";
 import type { AppendTarget } from "../base/index.ts";
 import { planChange } from "../log/index.ts";
 import type { Partition, TopicChange, TopicRequest } from "../log/index.ts";
 import type { ReplicaLog } from "./ports.ts";
+import { ownerOf } from "./producer-codec.ts";
 import type { Proposal } from "./proposals.ts";
+import type { TopicCreators } from "./topic-creators.ts";
 
 export interface TopicRulesParts {
   readonly log: Pick<ReplicaLog, "control" | "topics">;
   /** The names of servers whose version does not know topics. */
   readonly olderServers: () => readonly string[];
+  readonly creators: TopicCreators;
 }
 
 /** Finds the topics of appends, and decides whether a topic can be created. */
@@ -16,13 +25,17 @@ export class TopicRules {
   readonly #parts: TopicRulesParts;
   /** An unknown topic was compared with the others in this turn. */
   #hasCompared = false;
+  #term = 0;
 
   constructor(parts: TopicRulesParts) {
     this.#parts = parts;
   }
 
   /** Call this before the decisions of a turn. */
-  beginTurn(): void {
+  beginTurn(term: number): void {
+    // Other leaders may have deleted topics meanwhile.
+    if (term !== this.#term) this.#parts.creators.clear();
+    this.#term = term;
     this.#hasCompared = false;
   }
 
@@ -30,14 +43,18 @@ export class TopicRules {
    * The partition for an append, or the reason to refuse it. `admission` is the reason to refuse new
    * data, if there is one.
    */
-  partitionFor(to: AppendTarget, admission?: ProglogError): Partition | ProglogError {
+  partitionFor(
+    to: AppendTarget,
+    subject: string | undefined,
+    admission?: ProglogError,
+  ): Partition | ProglogError {
     const { topics } = this.#parts.log;
     const topic = topics.named(to.topic);
     if (topic !== undefined) {
       return topic.partitions[to.partition] ?? unknownPartition(to, topic.partitions.length);
     }
     if (to.create === true) {
-      const created = admission ?? this.#creation(to.topic);
+      const created = admission ?? this.#creation(to.topic, subject);
       if (created instanceof ProglogError) return created;
       if (to.partition !== 0) return needsPartitions(to);
     }
@@ -47,19 +64,24 @@ export class TopicRules {
     return unknownTopic(to.topic, names);
   }
 
-  /** The entries that create the missing topics of an append that asks for it. */
-  missing({ to, content }: Proposal): TopicChange[] {
+  /**
+   * The entries that create the missing topics of an append that asks for it. The log must get each
+   * before the next one is taken, so that the limits count it.
+   */
+  *missing({ to, content, subject }: Proposal): Generator<TopicChange, void> {
     const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
     const names = new Set<string>();
     for (const each of targets) if (each?.create === true) names.add(each.topic);
     // A new topic has only partition 0, so an append to another one is refused, and creates nothing.
     for (const each of targets)
       if (each !== undefined && each.partition !== 0) names.delete(each.topic);
-    const { topics } = this.#parts.log;
-    return [...names]
-      .filter((name) => topics.named(name) === undefined)
-      .map((name) => this.#creation(name))
-      .filter((created): created is TopicChange => !(created instanceof ProglogError));
+    for (const name of names) {
+      if (this.#parts.log.topics.named(name) !== undefined) continue;
+      const created = this.#creation(name, subject);
+      if (created instanceof ProglogError) continue;
+      if (ownerOf(subject) !== "") this.#parts.creators.created(name, ownerOf(subject));
+      yield created;
+    }
   }
 
   /** The entry for an operator's request. Throws the errors of `planChange`. */
@@ -67,15 +89,26 @@ export class TopicRules {
     const change = planChange(request, this.#parts.log.topics);
     // Deleting must always be possible, because it makes room.
     if (change !== undefined && change.kind !== "delete") this.checkAllowed();
+    if (change?.kind === "delete") this.#parts.creators.deleted(request.name);
     return change;
   }
 
-  #creation(name: string): TopicChange | ProglogError {
+  #creation(name: string, subject: string | undefined): TopicChange | ProglogError {
     try {
       return this.plan({ kind: "create", name }) as TopicChange;
-    } catch (error) {
-      return ProglogError.from(error);
+    } catch (caught) {
+      const error = ProglogError.from(caught);
+      const isReserved = error.code === "RESOURCE_EXHAUSTED" && this.#mayUseReserve(name, subject);
+      return isReserved ? { kind: "create", name, partitions: 1, settings: {} } : error;
     }
+  }
+
+  /** Clients without an identity cannot be told apart, so they have no share. */
+  #mayUseReserve(name: string, subject: string | undefined): boolean {
+    if (name === GROUPS_TOPIC) return true;
+    const { creators, log } = this.#parts;
+    const owner = ownerOf(subject);
+    return owner !== "" && creators.mayUseReserve(owner, log.topics);
   }
 
   /** Throws unless all servers know topics. */

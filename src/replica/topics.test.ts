@@ -1,49 +1,14 @@
 import assert from "node:assert/strict";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { test } from "node:test";
 import { asLz4, asSnappy, compressed } from "../../test/support/compressed.ts";
 import { JAVA_BATCHES } from "../../test/support/compressed-samples.ts";
 import { BATCH_CODEC, BATCH_OVERHEAD_BYTES, decodeBatch, encodeBatch } from "../base/index.ts";
 import type { AppendedBatch, AppendOptions, ProducerStamp } from "../base/index.ts";
 import { inflateInPieces } from "../compression/index.ts";
-import { ENTRY_TYPE, Log } from "../log/index.ts";
-import { ProducerTable } from "./producers.ts";
-import { Replica } from "./replica.ts";
-import type { ReplicaOptions } from "./options.ts";
-import { bytesOf, fixtureOptions, rejects } from "./testing/harness.ts";
-
-/** A sole voter with a log on the disk. */
-async function withReplica(
-  work: (replica: Replica, log: Log) => Promise<void>,
-  options: Partial<ReplicaOptions> = {},
-): Promise<void> {
-  const directory = await mkdtemp(join(tmpdir(), "proglog-topics-"));
-  const producers = new ProducerTable();
-  const configuration = {
-    voters: [{ replicaId: 7, name: "one" }],
-    votersOutgoing: [],
-    learners: [],
-    learnersNext: [],
-    autoLeave: false,
-  };
-  const log = await Log.open({
-    directory,
-    state: producers,
-    scrubBytesPerSecond: 0,
-    freeBytesMin: 0,
-    initial: { configuration, vote: 7 },
-  });
-  const replica = await Replica.start({ ...fixtureOptions, log, producers, ...options });
-  try {
-    await work(replica, log);
-  } finally {
-    await replica.close();
-    await log.close();
-    await rm(directory, { recursive: true });
-  }
-}
+import { ENTRY_TYPE } from "../log/index.ts";
+import type { Replica } from "./replica.ts";
+import { bytesOf, rejects } from "./testing/harness.ts";
+import { withReplica } from "./testing/sole-voter.ts";
 
 const to = (
   topic: string,
@@ -314,4 +279,18 @@ test("by Kafka's rule, an unknown producer goes on in a topic with any sequence"
     // The same producer in another topic, whose batches the log does not know.
     assert.equal((await send(3, "u")).duplicate, false);
     assert.deepEqual(await valuesOf(replica, "t"), ["7", "8"]);
+  }));
+
+test("a new producer does not inherit the batches of an adopted one that took its id", () =>
+  withReplica(async (replica, log) => {
+    await put(replica, "a", to("t", { create: true }));
+    for (const name of ["", "named"]) {
+      // The adoption and the batch are the next two entries.
+      const stamp = { id: log.lastIndex + 3, epoch: 0, sequence: 0 };
+      await put(replica, "b", { ...to("t"), stamp, adoptsProducer: true });
+      const identity = await replica.createProducer(name);
+      assert.equal(identity.id, stamp.id);
+      await put(replica, "c", { ...to("t"), stamp: { ...identity, sequence: 0 } });
+    }
+    assert.deepEqual(await valuesOf(replica, "t"), ["a", "b", "c", "b", "c"]);
   }));

@@ -1,0 +1,68 @@
+interface Owned<V> {
+  readonly owner: string;
+  readonly value: V;
+}
+
+/** The map grows by this factor before it is trimmed, so that trimming has a constant cost per entry. */
+const SLACK = 1.25;
+
+/**
+ * A map of limited size whose entries belong to subjects. When it is full, the subjects with the most
+ * entries lose their least recently set ones. One subject alone can use all of it.
+ */
+export class SharedMap<V> {
+  readonly #sizeKept: number;
+  /** Least recently set first. */
+  readonly #entries = new Map<string, Owned<V>>();
+
+  /** Keeps at least `sizeKept` entries, and at most a quarter more. */
+  constructor(sizeKept: number) {
+    this.#sizeKept = sizeKept;
+  }
+
+  get size(): number {
+    return this.#entries.size;
+  }
+
+  get(key: string): V | undefined {
+    return this.#entries.get(key)?.value;
+  }
+
+  set(key: string, owner: string, value: V): void {
+    this.#entries.delete(key);
+    this.#entries.set(key, { owner, value });
+    if (this.#entries.size > this.#sizeKept * SLACK) this.#trim();
+  }
+
+  delete(key: string): void {
+    this.#entries.delete(key);
+  }
+
+  clear(): void {
+    this.#entries.clear();
+  }
+
+  #trim(): void {
+    const counts = new Map<string, number>();
+    for (const { owner } of this.#entries.values()) counts.set(owner, (counts.get(owner) ?? 0) + 1);
+    const share = fairShare([...counts.values()], this.#sizeKept);
+    for (const [key, { owner }] of this.#entries) {
+      if (this.#entries.size === this.#sizeKept) return;
+      const count = counts.get(owner) ?? 0;
+      if (count <= share) continue;
+      counts.set(owner, count - 1);
+      this.#entries.delete(key);
+    }
+  }
+}
+
+/** The highest limit for each count with which all fit into `capacity` (max-min fairness). */
+function fairShare(counts: readonly number[], capacity: number): number {
+  let left = capacity;
+  for (const [at, count] of counts.toSorted((a, b) => a - b).entries()) {
+    const share = Math.floor(left / (counts.length - at));
+    if (count > share) return share;
+    left -= count;
+  }
+  return capacity;
+}

@@ -1,0 +1,90 @@
+/** One Kafka user fills a table that all share, and another one goes on. */
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import type { TestContext } from "node:test";
+import { userLine } from "../../src/auth/index.ts";
+import { encodeBatch, silentObserver } from "../../src/base/index.ts";
+import type { Observer } from "../../src/base/index.ts";
+import {
+  CREATE_TOPICS,
+  INIT_PRODUCER_ID,
+  PRODUCE,
+  SASL_AUTHENTICATE,
+  SASL_HANDSHAKE,
+} from "../../src/kafka/messages/index.ts";
+import { credentials, writeServerFiles } from "../support/credentials.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+import { makeFolder } from "../support/program.ts";
+import { startServer } from "../support/server.ts";
+
+const POLICY = "p, root, *, administer\np, alice, *, produce\np, bob, *, produce\n";
+const USERS = ["root", "alice", "bob"] as const;
+const TIMED_OUT = 7;
+
+/** Starts a server, and returns a client of each user, and the subjects that warnings name. */
+async function start(t: TestContext) {
+  const made = await credentials();
+  const folder = makeFolder(t);
+  const kafkaUsersFile = join(folder, "users");
+  const lines = await Promise.all(USERS.map((name) => userLine(name, "secret")));
+  writeFileSync(kafkaUsersFile, lines.join("\n"));
+  const named: unknown[] = [];
+  const log: Observer["log"] = (_level, event, fields) => {
+    if (event === "table.nearly-full") named.push(fields?.["subject"]);
+  };
+  const files = writeServerFiles(folder, made, POLICY);
+  const settings = {
+    ...files,
+    kafkaUsersFile,
+    kafkaPort: "auto",
+    kafkaCreateTopics: true,
+  } as const;
+  const agent = await startServer(t, settings, { observer: { ...silentObserver, log } });
+  const login = async (name: string): Promise<KafkaClient> => {
+    const client = await KafkaClient.open(agent.kafkaAddress ?? "", made.authority.cert);
+    t.after(() => client[Symbol.dispose]());
+    await client.ask(SASL_HANDSHAKE, 1, { mechanism: "PLAIN" });
+    await client.ask(SASL_AUTHENTICATE, 1, { authBytes: Buffer.from(`\0${name}\0secret`) });
+    return client;
+  };
+  return { root: await login("root"), alice: await login("alice"), bob: await login("bob"), named };
+}
+
+async function createTopics(root: KafkaClient, names: readonly string[]): Promise<void> {
+  const topics = names.map((name) => ({ name, numPartitions: 1_024, replicationFactor: -1 }));
+  const answer = await root.ask(CREATE_TOPICS, 4, { topics, timeoutMs: 30_000 });
+  for (const { errorCode } of answer.topics) assert.equal(errorCode, 0);
+}
+
+/** A new idempotent producer. Its function sends a batch to all partitions of a topic. */
+async function producerOf(client: KafkaClient, name: string) {
+  const unnamed = { transactionalId: null, transactionTimeoutMs: 1_000 };
+  const { producerId: id } = await client.ask(INIT_PRODUCER_ID, 4, unnamed);
+  return async (sequence: number) => {
+    const stamp = { id, epoch: 0, sequence };
+    const records = encodeBatch([{ value: null }], { nowMs: 1, stamp });
+    const partitionData = Array.from({ length: 1_024 }, (_, index) => ({ index, records }));
+    const topicData = [{ name, partitionData }];
+    const answer = await client.ask(PRODUCE, 9, { acks: -1, timeoutMs: 30_000, topicData });
+    const all = answer.responses.flatMap(({ partitionResponses }) => partitionResponses);
+    return new Set(all.map(({ errorCode, baseOffset }) => `${errorCode} at ${baseOffset}`));
+  };
+}
+
+test("the idempotent producers of one user do not stop those of another", async (t) => {
+  const { root, alice, bob, named } = await start(t);
+  await createTopics(root, ["clicks", "orders"]);
+  const send = await producerOf(bob, "orders");
+  await send(0);
+  let outcomes = new Set<string>();
+  for (let count = 0; count < 170 && !outcomes.has(`${TIMED_OUT} at -1`); count++) {
+    outcomes = await (await producerOf(alice, "clicks"))(0);
+  }
+  assert.ok(outcomes.has(`${TIMED_OUT} at -1`));
+  assert.deepEqual(named, ["alice"]);
+  for (const sequence of [0, 1, 2, 3, 4, 5, 5]) {
+    assert.deepEqual([...(await send(sequence))], [`0 at ${sequence}`]);
+  }
+});
