@@ -12,6 +12,26 @@ export const kafkaIdleMs = 660_000;
 export const kafkaRequestSilentMs = 30_000;
 /** The records in an answer, apart from its first batch. Clients ask for up to 50 MiB, and take less. */
 export const kafkaFetchBytesMax: number = 8 * MiB;
+/** The shares of the meter's limit for the pools of `kafka/room.ts`. The rest is for the other ports. */
+export const kafkaRequestsShare: number = 3 / 16;
+export const kafkaWorkShare: number = 4 / 16;
+export const kafkaAnswersShare: number = 4 / 16;
+export const kafkaReadsShare: number = 2 / 16;
+/** A connection is read this far without room. A request up to this size needs none to arrive. */
+export const kafkaReadAheadBytes: number = 16 * KiB;
+/** The memory of a request without elements. */
+export const kafkaRequestCostBytes: number = 2 * KiB;
+/** The memory of an element of a request, with its state and its answer; and that of a batch to append. */
+export const kafkaElementBytes = 512;
+export const kafkaAppendBytes: number = 2 * KiB;
+/** While requests wait for room: the interval in which those that hold it are checked. */
+export const kafkaRoomCheckMs = 100;
+/** The age from which a fetch is then answered early. Java's clients wait as long, so it adds no load. */
+export const kafkaGiveWayMs = 500;
+/** A connection that holds room is then closed unless it reads, or sends, this much in these times. */
+export const kafkaProgressBytes: number = 256 * KiB;
+export const kafkaUnreadMs = 20_000;
+export const kafkaUnsentMs = 5_000;
 /** The longest time that a request for new records waits. */
 export const kafkaWaitMsMax = 60_000;
 /** How far a search for a time looks behind the place where the log found it, and in which steps. */

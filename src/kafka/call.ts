@@ -15,6 +15,7 @@ import { KAFKA_ERROR } from "./errors.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
 import type { Authentication, Login } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
+import type { RequestRoom } from "./room.ts";
 
 /** What the requests need of this server. */
 export interface KafkaServices {
@@ -58,12 +59,15 @@ export class KafkaCall {
   readonly connection: ConnectionState;
   /** Aborted when the answer must not wait any longer: the connection or the server closes. */
   readonly ending: AbortSignal;
+  /** The memory of this request. */
+  readonly room: RequestRoom;
 
   constructor(
     services: KafkaServices,
     login: Login,
     request: Pick<KafkaCall, "version" | "clientId" | "clientHost" | "connection" | "ending"> & {
       readonly api: KafkaApiName;
+      readonly room: RequestRoom;
     },
   ) {
     this.services = services;
@@ -74,6 +78,7 @@ export class KafkaCall {
     this.clientHost = request.clientHost;
     this.connection = request.connection;
     this.ending = request.ending;
+    this.room = request.room;
   }
 
   get coordinator(): Coordinator {

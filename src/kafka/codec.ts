@@ -141,9 +141,16 @@ function arrayCodec(
     *writeInSteps(writer, value) {
       const elements = nullable ? value : (value ?? NO_ELEMENTS);
       writer.arrayLength(elements?.length ?? -1, compact);
-      for (const [at, one] of (elements ?? []).entries()) {
-        if (at % limits.kafkaElementsPerTurn === limits.kafkaElementsPerTurn - 1) yield;
+      let written = 0;
+      for (const one of elements ?? []) {
+        if (written >= limits.kafkaElementsPerTurn) {
+          written = 0;
+          yield;
+        }
+        // The elements of its own arrays count too: a topic can have a thousand partitions.
+        const before = writer.elements;
         element.write(writer, one);
+        written += 1 + writer.elements - before;
       }
     },
   };

@@ -1,8 +1,6 @@
 import type { Socket } from "node:net";
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { Deque, limits, ProglogError } from "../base/index.ts";
 import type { CallKind, CallObserver, ObservedCall } from "../base/index.ts";
-import { processMeter } from "../server/index.ts";
 import type { Account } from "../server/index.ts";
 import { KafkaCall } from "./call.ts";
 import type { ConnectionState, KafkaServices } from "./call.ts";
@@ -16,29 +14,39 @@ import {
   encodeResponseHeader,
 } from "./messages/index.ts";
 import type { RequestHeader } from "./messages/index.ts";
+import { Outbox } from "./outbox.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
-import type { Handler } from "./requests/index.ts";
+import type { DecodedRequest, Handler, WriteAnswer } from "./requests/index.ts";
 import { ProducerOrder } from "./producer-order.ts";
+import { RequestRoom } from "./room.ts";
+import type { Room } from "./room.ts";
+import { areTurnsTaken, ownTurn } from "./turns.ts";
 import { WireReader, WireWriter } from "./wire.ts";
 
 export interface ConnectionOptions {
   readonly services: KafkaServices;
   readonly calls: CallObserver;
+  readonly room: Room;
   /** Called once when the server closes the connection because of the client. */
   readonly onRefused: (reason: string, client: string) => void;
 }
 
-/** A request from its arrival until its answer is sent. */
+/** A request from its arrival until its answer is in the outbox. */
 interface Exchange {
-  readonly frame: Buffer;
+  /** Empty once the work has begun. */
+  frame: Buffer;
+  readonly bytes: number;
   /** Undefined: a message of SASL without a header. */
   readonly header: RequestHeader | undefined;
-  readonly reader: WireReader;
   readonly handler: Handler;
-  state: "waiting" | "running" | "done";
+  readonly room: RequestRoom;
+  /** `waiting`: for earlier requests. `queued`: for room. */
+  state: "waiting" | "queued" | "running" | "done";
   /** Undefined: the client wants none. */
   answer: Buffer[] | undefined;
 }
+
+const NO_BYTES: Buffer = Buffer.alloc(0);
 
 const kinds = new Map<Handler, CallKind>(
   [...HANDLERS.values()].map((handler) => [
@@ -51,8 +59,8 @@ const kinds = new Map<Handler, CallKind>(
  * One connection of a Kafka client. Requests are answered in their order. As in Kafka, one is
  * processed at a time, apart from consecutive Produce requests, which share an fsync.
  *
- * The server reads no further while `limits.kafkaRequestsAheadMax` requests are unanswered, or while
- * the client does not read its answers.
+ * The server takes a request from the socket only when it could begin, and when there is room for it
+ * (`room.ts`). It takes none while the client does not read its answers.
  */
 export class KafkaConnection {
   readonly #socket: Socket;
@@ -61,8 +69,16 @@ export class KafkaConnection {
   readonly #account: Account;
   readonly #frames = new Frames();
   readonly #exchanges = new Deque<Exchange>();
+  readonly #outbox: Outbox;
+  /** The room of a large request that has not arrived completely. */
+  #arriving: RequestRoom | undefined;
   /** The bytes of unanswered requests. */
   #bytes = 0;
+  #timeoutMs: number = limits.kafkaIdleMs;
+  /** The client sends nothing more. */
+  #hasEnded = false;
+  /** The bytes that were received and sent at the last progress, and the time in the way of others since. */
+  #progress = { bytes: 0, stalledMs: 0 };
   #clientId = "";
   readonly #state: ConnectionState;
   /** Aborted when requests must not wait any longer. */
@@ -74,20 +90,28 @@ export class KafkaConnection {
     this.#login = new Login(socket, options.services);
     const { remoteAddress = "", remotePort = 0 } = socket;
     this.#state = { name: `${remoteAddress}:${remotePort}`, order: new ProducerOrder() };
-    this.#account = processMeter().open((reason) => this.#refuse(reason));
+    this.#account = options.room.meter.open((reason) => this.#refuse(reason));
+    this.#outbox = new Outbox(socket, () => this.#proceed());
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
-    socket.on("drain", () => this.#proceed());
-    socket.on("end", () => socket.end());
+    // Requests that have arrived before the client's end are still processed.
+    socket.allowHalfOpen = true;
+    socket.on("end", () => {
+      this.#hasEnded = true;
+      this.#proceed();
+    });
+    const unwatch = options.room.whileCrowded(() => this.#giveWay());
     const forget = this.#login.onRevoked(() => this.#refuse("its user has changed or is removed"));
     const timer = setTimeout(() => this.#checkLogin(), limits.kafkaLoginTimeoutMs);
     socket.on("close", () => {
       forget();
       clearTimeout(timer);
+      unwatch();
       this.#account.close();
       this.#ending.abort();
+      this.#leaveRoom();
     });
     socket.on("timeout", () => this.#timedOut());
-    socket.setTimeout(limits.kafkaIdleMs);
+    socket.setTimeout(this.#timeoutMs);
   }
 
   /** Answers the requests that are being processed, then closes the connection, at the latest after a time. */
@@ -103,125 +127,185 @@ export class KafkaConnection {
   }
 
   #receive(chunk: Buffer): void {
+    if (this.#ending.signal.aborted) return;
     this.#account.hold(chunk.length);
-    try {
-      for (const frame of this.#frames.take(chunk, this.#login.requestBytesMax)) this.#begin(frame);
-    } catch (error) {
-      this.#refuse(ProglogError.from(error).message);
-      return;
-    }
-    this.#socket.setTimeout(
-      this.#frames.isPartial ? limits.kafkaRequestSilentMs : limits.kafkaIdleMs,
-    );
+    this.#frames.add(chunk);
     this.#proceed();
-  }
-
-  #begin(frame: Buffer): void {
-    const reader = new WireReader(frame);
-    if (this.#login.isBare) {
-      const handler = HANDLERS.get(SASL_AUTHENTICATE.key) as Handler;
-      this.#bytes += frame.length;
-      const state = "waiting";
-      this.#exchanges.push({ frame, header: undefined, reader, handler, state, answer: undefined });
-      return;
-    }
-    const header = decodeRequestHeader(reader);
-    const { apiKey, apiVersion, clientId } = header;
-    this.#clientId = clientId ?? "";
-    const handler = HANDLERS.get(apiKey);
-    this.#bytes += frame.length;
-    if (handler !== undefined && handler.api.supports(apiVersion)) {
-      const exchange = { frame, header, reader, handler, state: "waiting", answer: undefined };
-      this.#exchanges.push(exchange as Exchange);
-    } else if (handler !== undefined && apiKey === API_VERSIONS.key) {
-      // Clients begin with the newest version that they know, and choose another by this answer.
-      const writer = new WireWriter();
-      encodeResponseHeader(writer, { ...header, apiVersion: 0 });
-      API_VERSIONS.encodeResponse(writer, supportedVersions(KAFKA_ERROR.unsupportedVersion), 0);
-      const answer = framed(writer.finish());
-      this.#exchanges.push({ frame, header, reader, handler, state: "done", answer });
-    } else {
-      const what = handler === undefined ? `API ${apiKey}` : handler.name;
-      throw new ProglogError(
-        "INVALID_ARGUMENT",
-        `the client uses ${what} in version ${apiVersion}, which this server does not have`,
-      );
-    }
   }
 
   /** Sends finished answers, starts the next requests, and decides whether to read more. */
   #proceed(): void {
-    if (this.#socket.destroyed) return;
-    this.#sendAnswers();
-    const isReading = !this.#socket.writableNeedDrain;
-    const isOver = this.#ending.signal.aborted || this.#login.hasFailed;
-    if (isReading && !isOver) this.#startNext();
+    const socket = this.#socket;
+    try {
+      do this.#sendAnswers();
+      while (this.#startLast() || this.#takeNext());
+    } catch (error) {
+      this.#refuse(ProglogError.from(error).message);
+    }
+    if (socket.destroyed) return;
+    if (!this.#mayRead) socket.pause();
+    else if (socket.isPaused()) socket.resume();
+    const timeoutMs = this.#awaitsRest ? limits.kafkaRequestSilentMs : limits.kafkaIdleMs;
+    if (timeoutMs !== this.#timeoutMs) socket.setTimeout((this.#timeoutMs = timeoutMs));
+    if (this.#isFinished) socket.end();
+  }
+
+  get #mayRead(): boolean {
+    // A server that closes drops what it reads, but must see the client's end behind it.
+    if (this.#ending.signal.aborted) return true;
+    if (this.#login.hasFailed) return false;
+    return this.#arriving?.mayArrive ?? this.#frames.bytes < Frames.LENGTH_BYTES + this.#aheadBytes;
+  }
+
+  /** What is read without room. A client cannot hold room for a request before it has authenticated. */
+  get #aheadBytes(): number {
+    return this.#login.isOpen ? limits.kafkaReadAheadBytes : limits.kafkaLoginBytesMax;
+  }
+
+  /** Whether the server waits for the rest of a request. */
+  get #awaitsRest(): boolean {
+    return this.#arriving?.mayArrive ?? (this.#frames.isPartial && this.#mayTake);
+  }
+
+  get #isFinished(): boolean {
+    if (this.#outbox.isBehind) return false;
+    if (this.#ending.signal.aborted) return !this.#has(({ state }) => state === "running");
+    // A producer with acks=0 may close the connection right after its last request.
+    return this.#hasEnded && !this.#has(({ handler }) => handler.isPipelined);
+  }
+
+  #has(holds: (exchange: Exchange) => boolean): boolean {
+    for (const exchange of this.#exchanges) if (holds(exchange)) return true;
+    return false;
+  }
+
+  get #isOver(): boolean {
+    return this.#socket.destroyed || this.#ending.signal.aborted || this.#login.hasFailed;
+  }
+
+  /** Whether a further request could begin, if it is a Produce request. */
+  get #mayTake(): boolean {
+    if (this.#isOver || this.#outbox.isBehind) return false;
+    const last = this.#exchanges.peekLast();
+    if (last === undefined) return true;
+    const hasBegun = last.state === "running" || last.state === "done";
     const isFull =
       this.#exchanges.length >= limits.kafkaRequestsAheadMax ||
       this.#bytes > limits.kafkaRequestBytesMax;
-    if (isFull || !isReading || this.#login.hasFailed) this.#socket.pause();
-    else if (this.#socket.isPaused()) this.#socket.resume();
-    const isRunning = [...this.#exchanges].some(({ state }) => state === "running");
-    if (this.#ending.signal.aborted && !isRunning) this.#socket.end();
+    return last.handler.isPipelined && hasBegun && !isFull;
+  }
+
+  /** Takes the next request if it has arrived, and returns true. Asks for the room of a large one. */
+  #takeNext(): boolean {
+    if (!this.#frames.isPartial || !this.#mayTake) return false;
+    const { requestBytesMax } = this.#login;
+    const frame = this.#frames.next(requestBytesMax);
+    if (frame === undefined) {
+      const length = this.#frames.nextLength(requestBytesMax) ?? 0;
+      if (this.#arriving !== undefined || length <= this.#aheadBytes) return false;
+      this.#arriving = new RequestRoom(this.#options.room, this.#account);
+      this.#arriving.expect(length, () => this.#proceed());
+      return false;
+    }
+    const { header, handler } = this.#identify(frame);
+    const room = this.#arriving ?? new RequestRoom(this.#options.room, this.#account);
+    const bytes = frame.length;
+    this.#arriving = undefined;
+    this.#bytes += bytes;
+    this.#exchanges.push({
+      frame,
+      bytes,
+      header,
+      handler,
+      room,
+      state: "waiting",
+      answer: undefined,
+    });
+    this.#account.hold(-bytes - Frames.LENGTH_BYTES);
+    room.arrived(bytes);
+    return true;
+  }
+
+  #identify(frame: Buffer): Pick<Exchange, "header" | "handler"> {
+    if (this.#login.isBare) {
+      return { header: undefined, handler: HANDLERS.get(SASL_AUTHENTICATE.key) as Handler };
+    }
+    const header = decodeRequestHeader(new WireReader(frame));
+    const { apiKey, apiVersion, clientId } = header;
+    this.#clientId = clientId ?? "";
+    const handler = HANDLERS.get(apiKey);
+    if (
+      handler !== undefined &&
+      (handler.api.supports(apiVersion) || apiKey === API_VERSIONS.key)
+    ) {
+      return { header, handler };
+    }
+    const what = handler === undefined ? `API ${apiKey}` : handler.name;
+    throw new ProglogError(
+      "INVALID_ARGUMENT",
+      `the client uses ${what} in version ${apiVersion}, which this server does not have`,
+    );
   }
 
   #sendAnswers(): void {
-    this.#socket.cork();
     for (let first = this.#exchanges.peek(); first?.state === "done";) {
       this.#exchanges.shift();
-      this.#bytes -= first.frame.length;
-      this.#account.hold(-first.frame.length - Frames.LENGTH_BYTES);
-      if (first.answer !== undefined) this.#send(first.answer);
+      this.#bytes -= first.bytes;
+      if (first.answer === undefined) first.room.end();
+      else this.#outbox.add(first.answer, first.room);
       first = this.#exchanges.peek();
     }
-    this.#socket.uncork();
+    this.#outbox.flush();
   }
 
-  #send(chunks: readonly Buffer[]): void {
-    const bytes = chunks.reduce((sum, { length }) => sum + length, 0);
-    this.#account.holdAnswer(bytes);
-    const last = chunks.length - 1;
-    for (const [at, chunk] of chunks.entries()) {
-      if (at < last) this.#socket.write(chunk);
-      else this.#socket.write(chunk, () => this.#account.holdAnswer(-bytes));
+  /** Only the last request can be waiting. Returns true if it is started. */
+  #startLast(): boolean {
+    const last = this.#exchanges.peekLast();
+    if (last?.state !== "waiting" || this.#isOver) return false;
+    const { handler, header } = last;
+    if (this.#exchanges.length > 1 && !handler.isPipelined) return false;
+    if (handler.needsLogin && !this.#login.isOpen) {
+      const remedy = "configure SASL or a client certificate";
+      const message = `the client sent ${handler.name} before it authenticated: ${remedy}`;
+      throw new ProglogError("UNAUTHENTICATED", message);
     }
-  }
-
-  #startNext(): void {
-    let allArePipelined = true;
-    for (const exchange of this.#exchanges) {
-      const { state, handler } = exchange;
-      if (state === "waiting") {
-        const isFirst = exchange === this.#exchanges.peek();
-        if (!isFirst && !(allArePipelined && handler.isPipelined)) return;
-        void this.#run(exchange);
-      }
-      allArePipelined &&= handler.isPipelined;
+    if (header === undefined || handler.api.supports(header.apiVersion)) {
+      void this.#run(last);
+      return true;
     }
+    // Clients begin with the newest version that they know, and choose another by this answer.
+    const writer = new WireWriter();
+    encodeResponseHeader(writer, { ...header, apiVersion: 0 });
+    API_VERSIONS.encodeResponse(writer, supportedVersions(KAFKA_ERROR.unsupportedVersion), 0);
+    finish(last, framed(writer.finish()));
+    return true;
   }
 
   async #run(exchange: Exchange): Promise<void> {
-    const { handler, frame } = exchange;
-    if (handler.needsLogin && !this.#login.isOpen) {
-      const remedy = "configure SASL or a client certificate";
-      this.#refuse(`the client sent ${handler.name} before it authenticated: ${remedy}`);
-      return;
-    }
-    exchange.state = "running";
+    const { handler, header, room } = exchange;
+    exchange.state = "queued";
     const observed = this.#observe(handler);
-    observed.received(frame.length);
+    observed.received(exchange.bytes);
     try {
-      const answer = await this.#answer(exchange);
-      exchange.answer = answer;
-      if (answer !== undefined) observed.sent(answer.reduce((sum, { length }) => sum + length, 0));
+      const answer = await (header === undefined
+        ? this.#authenticate(exchange)
+        : this.#answer(exchange, header));
+      const bytes = finish(exchange, answer);
+      if (answer !== undefined) observed.sent(bytes);
       observed.end("OK");
     } catch (caught) {
       const error = ProglogError.from(caught);
       observed.end(error.code, error.message);
-      this.#refuse(error.message);
+      // The server may have begun to close while the request waited for room.
+      const isDropped = error.code === "CANCELLED" && exchange.frame !== NO_BYTES;
+      if (!isDropped) this.#refuse(error.message);
+      room.end();
       return;
     }
-    exchange.state = "done";
+    if (this.#socket.destroyed) {
+      room.end();
+      return;
+    }
     this.#proceed();
     // The client needs time to read why.
     if (this.#login.hasFailed) {
@@ -229,11 +313,48 @@ export class KafkaConnection {
     }
   }
 
-  async #answer({ handler, header, reader, frame }: Exchange): Promise<Buffer[] | undefined> {
-    if (header === undefined) {
-      const { errorCode, authBytes } = await this.#login.authenticate(frame);
-      return errorCode === KAFKA_ERROR.none ? framed([Buffer.from(authBytes)]) : undefined;
+  async #authenticate(exchange: Exchange): Promise<Buffer[] | undefined> {
+    exchange.state = "running";
+    const { errorCode, authBytes } = await this.#login.authenticate(exchange.frame);
+    return errorCode === KAFKA_ERROR.none ? framed([Buffer.from(authBytes)]) : undefined;
+  }
+
+  async #answer(exchange: Exchange, header: RequestHeader): Promise<Buffer[] | undefined> {
+    const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
+    let hasWaited = false;
+    let begun: ReturnType<DecodedRequest["answer"]> | number | undefined;
+    // At most twice: the second time, it has its room.
+    while (typeof begun !== "object") {
+      if (begun !== undefined) await exchange.room.waitToWork(begun);
+      hasWaited = begun !== undefined || (isLarge && areTurnsTaken());
+      if (isLarge && hasWaited) await ownTurn();
+      begun = this.#begin(exchange, header);
     }
+    // The next Produce request may begin only now, so that the batches keep their order.
+    if (hasWaited) this.#proceed();
+    const write = await begun;
+    if (write === undefined) return undefined;
+    const writer = new WireWriter();
+    encodeResponseHeader(writer, header);
+    for (const steps = write(writer); steps.next().done !== true;) await ownTurn();
+    return framed(writer.finish());
+  }
+
+  /**
+   * Decodes the request and begins its work, or returns the room that it must wait for. Only decoding
+   * shows that size. The decoded request is then dropped, because it is much larger than its bytes.
+   */
+  #begin(exchange: Exchange, header: RequestHeader): Promise<WriteAnswer | undefined> | number {
+    if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
+    const { handler, room } = exchange;
+    const reader = new WireReader(exchange.frame);
+    decodeRequestHeader(reader);
+    const request = handler.decode(reader, header.apiVersion);
+    // This turn has had its long step.
+    if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn();
+    if (!room.tryToWork(request.workBytes)) return request.workBytes;
+    exchange.state = "running";
+    exchange.frame = NO_BYTES;
     const call = new KafkaCall(this.#options.services, this.#login, {
       api: handler.name,
       version: header.apiVersion,
@@ -241,13 +362,48 @@ export class KafkaConnection {
       clientHost: `/${this.#socket.remoteAddress ?? ""}`,
       connection: this.#state,
       ending: this.#ending.signal,
+      room,
     });
-    const write = await handler.answer(reader, call);
-    if (write === undefined) return undefined;
-    const writer = new WireWriter();
-    encodeResponseHeader(writer, header);
-    for (const step of write(writer)) await nextTurn(step);
-    return framed(writer.finish());
+    const answer = request.answer(call);
+    if (handler.isHandedOver) room.end();
+    return answer;
+  }
+
+  /** Other requests wait for room: answers a fetch early, and closes the connection if it stalls. */
+  #giveWay(): void {
+    const first = this.#exchanges.peek()?.room;
+    if (
+      first?.isInTheWay === true &&
+      performance.now() - first.arrivedAtMs >= limits.kafkaGiveWayMs
+    ) {
+      first.giveWay?.();
+    }
+    const bytes = this.#socket.bytesRead + this.#outbox.sentBytes;
+    if (bytes - this.#progress.bytes >= limits.kafkaProgressBytes) {
+      this.#progress = { bytes, stalledMs: 0 };
+    }
+    const isUnread = this.#outbox.isBehind;
+    if (!isUnread && !this.#awaitsRest) {
+      this.#progress.stalledMs = 0;
+      return;
+    }
+    if (!this.#outbox.isInTheWay && this.#arriving?.isInTheWay !== true) return;
+    // Checks are counted, and not the time, so that a pause of the server does not count.
+    this.#progress.stalledMs += limits.kafkaRoomCheckMs;
+    if (this.#progress.stalledMs < (isUnread ? limits.kafkaUnreadMs : limits.kafkaUnsentMs)) return;
+    const what = isUnread ? "read its answers" : "send the rest of its request";
+    this.#refuse(`the client does not ${what}, and other requests wait for the memory`);
+  }
+
+  /** A request whose work has begun returns its room when that ends. */
+  #leaveRoom(): void {
+    this.#arriving?.end();
+    this.#outbox.close();
+    for (const { room, state } of this.#exchanges) {
+      if (state === "waiting" || state === "done") room.end();
+      else room.cancel();
+    }
+    this.#exchanges.clear();
   }
 
   #observe(handler: Handler): ObservedCall {
@@ -266,10 +422,21 @@ export class KafkaConnection {
 
   #timedOut(): void {
     // A request for new records may wait, but a client that reads must have taken its answers.
-    if (this.#exchanges.length > 0 && this.#socket.writableLength === 0) return;
-    if (this.#frames.isPartial) this.#refuse("the rest of a request did not arrive in time");
+    const isBusy = this.#exchanges.length > 0 || this.#arriving?.mayArrive === false;
+    if (isBusy && this.#socket.writableLength === 0) return;
+    if (this.#awaitsRest) this.#refuse("the rest of a request did not arrive in time");
     else this.#socket.destroy();
   }
+}
+
+/** Returns the size of the answer. */
+function finish(exchange: Exchange, answer: Buffer[] | undefined): number {
+  const bytes = answer?.reduce((sum, { length }) => sum + length, 0) ?? 0;
+  exchange.frame = NO_BYTES;
+  exchange.answer = answer;
+  exchange.state = "done";
+  exchange.room.answered(bytes);
+  return bytes;
 }
 
 function framed(chunks: readonly Buffer[]): Buffer[] {

@@ -14,27 +14,42 @@ export class Frames {
     return this.#received > 0;
   }
 
+  /** The bytes that have arrived, and that `next` has not returned. */
+  get bytes(): number {
+    return this.#received;
+  }
+
   /**
    * Adds bytes, and returns the messages that they complete. Throws `INVALID_ARGUMENT` for a wrong length, or one
    * above `bytesMax`.
    */
   take(chunk: Buffer, bytesMax: number = limits.kafkaRequestBytesMax): Buffer[] {
-    this.#chunks.push(chunk);
-    this.#received += chunk.length;
+    this.add(chunk);
     const frames: Buffer[] = [];
-    for (;;) {
-      const length = this.#nextLength(bytesMax);
-      if (length === undefined || this.#received < Frames.LENGTH_BYTES + length) return frames;
-      const bytes =
-        this.#chunks.length === 1 ? (this.#chunks[0] as Buffer) : Buffer.concat(this.#chunks);
-      const end = Frames.LENGTH_BYTES + length;
-      frames.push(bytes.subarray(Frames.LENGTH_BYTES, end));
-      this.#received = bytes.length - end;
-      this.#chunks = this.#received === 0 ? [] : [bytes.subarray(end)];
-    }
+    for (let frame = this.next(bytesMax); frame; frame = this.next(bytesMax)) frames.push(frame);
+    return frames;
   }
 
-  #nextLength(bytesMax: number): number | undefined {
+  add(chunk: Buffer): void {
+    this.#chunks.push(chunk);
+    this.#received += chunk.length;
+  }
+
+  /** Removes the first message; undefined if it is not complete. Throws as `take`. */
+  next(bytesMax: number): Buffer | undefined {
+    const length = this.nextLength(bytesMax);
+    if (length === undefined) return undefined;
+    const end = Frames.LENGTH_BYTES + length;
+    if (this.#received < end) return undefined;
+    const first = this.#chunks[0] as Buffer;
+    // The following bytes are not copied with the message: they would keep all of it in memory.
+    const bytes = first.length >= end ? first : Buffer.concat(this.#chunks, end);
+    this.#drop(end);
+    return bytes.subarray(Frames.LENGTH_BYTES, end);
+  }
+
+  /** The length that the first message declares; undefined if it has not arrived. Throws as `take`. */
+  nextLength(bytesMax: number): number | undefined {
     if (this.#received < Frames.LENGTH_BYTES) return undefined;
     if ((this.#chunks[0] as Buffer).length < Frames.LENGTH_BYTES) {
       this.#chunks = [Buffer.concat(this.#chunks)];
@@ -45,5 +60,20 @@ export class Frames {
       "INVALID_ARGUMENT",
       `a request declares ${length} bytes; at most ${bytesMax} are allowed`,
     );
+  }
+
+  #drop(bytes: number): void {
+    this.#received -= bytes;
+    let left = bytes;
+    let whole = 0;
+    for (const chunk of this.#chunks) {
+      if (chunk.length > left) {
+        this.#chunks[whole] = chunk.subarray(left);
+        break;
+      }
+      left -= chunk.length;
+      whole += 1;
+    }
+    this.#chunks = this.#chunks.slice(whole);
   }
 }

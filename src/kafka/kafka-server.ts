@@ -8,6 +8,7 @@ import type { CoordinatorOptions } from "./coordinator.ts";
 import { GroupAccess } from "./group-admin-access.ts";
 import { GroupLagMetrics } from "./group-admin-metrics.ts";
 import { GroupAdmin } from "./group-admin.ts";
+import { processRoom } from "./room.ts";
 
 export interface KafkaServerOptions
   extends
@@ -59,7 +60,8 @@ export class KafkaServer {
     assert(coordinator !== undefined, "the server has started");
     const services = { ...this.#options, coordinator };
     const onRefused = (reason: string, client: string): void => this.#refused(reason, client);
-    const connection = new KafkaConnection(socket, { services, calls, onRefused });
+    const room = processRoom();
+    const connection = new KafkaConnection(socket, { services, calls, room, onRefused });
     this.#connections.set(socket, connection);
     socket.on("close", () => this.#connections.delete(socket));
   }

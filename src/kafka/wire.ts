@@ -32,6 +32,7 @@ export class WireReader {
   #at = 0;
   #end: number;
   #elements = 0;
+  #viewedBytes = 0;
 
   constructor(bytes: Buffer) {
     this.#bytes = bytes;
@@ -41,6 +42,16 @@ export class WireReader {
   /** The number of bytes that were not read yet. */
   get remaining(): number {
     return this.#end - this.#at;
+  }
+
+  /** The elements of arrays that were read, except numbers. */
+  get elements(): number {
+    return this.#elements;
+  }
+
+  /** The bytes that were read as texts and numbers, and not as views. */
+  get convertedBytes(): number {
+    return this.#at - this.#viewedBytes;
   }
 
   int8(): number {
@@ -107,6 +118,7 @@ export class WireReader {
     const length = this.#length(compact ? this.varint() - 1 : this.int32());
     if (length < 0) return null;
     const at = this.#skip(length);
+    this.#viewedBytes += length;
     return this.#bytes.subarray(at, at + length);
   }
 
@@ -208,6 +220,8 @@ export class WireWriter {
   #start = 0;
   #at = 0;
   #listedBytes = 0;
+  /** The elements of the arrays that were begun. */
+  elements = 0;
 
   /** The number of bytes that were written. */
   get length(): number {
@@ -283,6 +297,7 @@ export class WireWriter {
 
   /** Writes the number of elements, or −1 for null. */
   arrayLength(length: number, compact: boolean): void {
+    this.elements += Math.max(0, length);
     if (compact) this.varint(length + 1);
     else this.int32(length);
   }

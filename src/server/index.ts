@@ -42,6 +42,7 @@ export { GrpcServer, type GrpcServerOptions } from "./grpc-server.ts";
 export { HealthServer, type HealthServerOptions } from "./health-server.ts";
 export type { HttpLimits, Readiness } from "./http-context.ts";
 export { createHttpGateway, type HttpGateway, type HttpGatewayOptions } from "./http-gateway.ts";
+export { Linked, LinkedList } from "./linked-list.ts";
 export { type Account, type Meter, processMeter } from "./meter.ts";
 export type { OuterDoor } from "./outer-door.ts";
 export { type KafkaApiName, permissionOfKafka } from "./permissions.ts";

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { limits, silentObserver } from "../../base/index.ts";
 import type { KafkaApiName } from "../../server/index.ts";
+import { Meter } from "../../server/meter.ts";
 import type { Api, ApiTable } from "../api.ts";
 import { KafkaCall } from "../call.ts";
 import type { KafkaServices } from "../call.ts";
@@ -26,6 +27,7 @@ import {
   OFFSET_FETCH,
   OFFSET_FOR_LEADER_EPOCH,
 } from "../messages/index.ts";
+import { RequestRoom, Room } from "../room.ts";
 import { WireReader, WireWriter } from "../wire.ts";
 import { ANSWER_ELEMENTS_MAX } from "./elements.ts";
 import { HANDLERS } from "./index.ts";
@@ -93,14 +95,19 @@ async function ask<T extends ApiTable>(
     ...{ log, name: "a", addressOf: () => ({ host: "a", port: 1 }), coordinator },
     ...{ createsTopics: false, observer: silentObserver },
   } as unknown as KafkaServices;
+  const meter = new Meter();
   const call = new KafkaCall(services, {} as never, {
+    room: new RequestRoom(
+      new Room(meter),
+      meter.open((reason) => assert.fail(reason)),
+    ),
     ...{ api: api.name as KafkaApiName, version, clientId: "", clientHost: "" },
     ...{ connection: {} as KafkaCall["connection"], ending: new AbortController().signal },
   });
   const sent = new WireWriter();
   api.encodeRequest(sent, request as never, version);
   const reader = new WireReader(Buffer.concat(sent.finish()));
-  const write = await HANDLERS.get(api.key)?.answer(reader, call);
+  const write = await HANDLERS.get(api.key)?.decode(reader, version).answer(call);
   const answer = new WireWriter();
   Array.from(write?.(answer) ?? []);
   return api.decodeResponse(new WireReader(Buffer.concat(answer.finish())), version);

@@ -1,8 +1,8 @@
 /** What requests about many topics, partitions or groups share. */
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { limits } from "../../base/index.ts";
 import type { TopicState } from "../../server/index.ts";
 import type { KafkaCall } from "../call.ts";
+import { ownTurn } from "../turns.ts";
 
 /**
  * Elements of an answer that are not in its request, such as the settings of a topic. An element can need
@@ -23,14 +23,33 @@ export async function answerEach<Element, Answer>(
   let begun: (Answer | Promise<Answer>)[] = [];
   for (const element of elements) {
     if (begun.length === limits.kafkaElementsPerTurn) {
-      answers.push(...(await Promise.all(begun)));
+      answers.push(...(await settled(begun)));
       begun = [];
-      await nextTurn();
+      await ownTurn();
     }
     begun.push(answer(element));
   }
-  answers.push(...(await Promise.all(begun)));
+  answers.push(...(await settled(begun)));
   return answers;
+}
+
+/** `Promise.all` makes a promise for each element, also for those that are answered at once. */
+function settled<Answer>(begun: (Answer | Promise<Answer>)[]): Answer[] | Promise<Answer[]> {
+  return begun.some((each) => each instanceof Promise) ? Promise.all(begun) : (begun as Answer[]);
+}
+
+/** Adds up a number for each element, in as many turns. */
+export async function sumEach<Element>(
+  elements: Iterable<Element>,
+  numberOf: (element: Element) => number,
+): Promise<number> {
+  let sum = 0;
+  let count = 0;
+  for (const element of elements) {
+    sum += numberOf(element);
+    if (++count % limits.kafkaElementsPerTurn === 0) await ownTurn();
+  }
+  return sum;
 }
 
 interface Partitioned {

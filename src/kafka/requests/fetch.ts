@@ -5,6 +5,8 @@ import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import type { FETCH } from "../messages/index.ts";
+import type { RequestRoom } from "../room.ts";
+import { ownTurn } from "../turns.ts";
 import { answerPartitions } from "./elements.ts";
 
 type Request = RequestOf<typeof FETCH>;
@@ -14,10 +16,13 @@ type PartitionAnswer = Response["responses"][number]["partitions"][number];
 const READ_COMMITTED = 1;
 /** From this version on, requests name topics by their ids. */
 const TOPIC_IDS_SINCE = 13;
+/** The memory of a view of a buffer. */
+const VIEW_BYTES = 100;
 
 /**
  * The batches of several partitions. Waits until there are `minBytes` of them, a partition has an
- * error, or `maxWaitMs` have passed. The first batch is sent whole, whatever the limits.
+ * error, or `maxWaitMs` have passed, or for less time if other requests need its room. Only the first
+ * batch of the answer may exceed the limits of the request (KIP-74).
  */
 export async function fetch(request: Request, call: KafkaCall): Promise<Response> {
   // This server has no sessions (KIP-227). The client had one with another server at this address, and
@@ -26,12 +31,16 @@ export async function fetch(request: Request, call: KafkaCall): Promise<Response
     return { errorCode: KAFKA_ERROR.unknownFetchSession, responses: [] };
   }
   const reads = await Reads.open(request, call);
-  const endMs = performance.now() + Math.min(request.maxWaitMs, limits.kafkaWaitMsMax);
-  for (;;) {
-    await reads.advance();
-    const leftMs = endMs - performance.now();
-    if (reads.isComplete || leftMs <= 0 || call.ending.aborted) return reads.answer();
-    await reads.nextCommit(leftMs);
+  const endMs = call.room.arrivedAtMs + Math.min(request.maxWaitMs, limits.kafkaWaitMsMax);
+  try {
+    for (;;) {
+      await reads.advance();
+      const leftMs = endMs - performance.now();
+      if (reads.isComplete || leftMs <= 0 || call.ending.aborted) return reads.answer();
+      await reads.nextCommit(leftMs);
+    }
+  } finally {
+    reads.unsubscribe();
   }
 }
 
@@ -50,6 +59,17 @@ class Reads {
   readonly #ending: AbortSignal;
   readonly #abortedTransactions: [] | null;
   readonly #access: TopicAccess | undefined;
+  readonly #room: RequestRoom;
+  /** The records in the answer. */
+  #bytes = 0;
+  /** Batches that were read and did not fit. */
+  #droppedBytes = 0;
+  /** No further batch is read. */
+  #isFull = false;
+  /** The request must not wait any longer. */
+  #isDue = false;
+  #subscriptions: readonly (() => void)[] | undefined;
+  #wake: (() => void) | undefined;
 
   private constructor(
     { minBytes, maxBytes, isolationLevel }: Request,
@@ -62,6 +82,7 @@ class Reads {
     this.#maxBytes = Math.min(maxBytes, limits.kafkaFetchBytesMax);
     this.#minBytes = Math.min(minBytes, this.#maxBytes);
     this.#ending = call.ending;
+    this.#room = call.room;
     this.#abortedTransactions = isolationLevel === READ_COMMITTED ? [] : null;
   }
 
@@ -83,40 +104,92 @@ class Reads {
     return new Reads(request, call, topics);
   }
 
-  get #bytes(): number {
-    return this.#all.reduce((sum, { bytes }) => sum + bytes, 0);
-  }
-
   get isComplete(): boolean {
-    const hasError = this.#all.some(({ errorCode }) => errorCode !== KAFKA_ERROR.none);
-    return hasError || this.#all.length === 0 || this.#bytes >= this.#minBytes;
+    if (this.#isFull || this.#isDue || this.#all.length === 0) return true;
+    let bytes = 0;
+    for (const read of this.#all) {
+      if (read.errorCode !== KAFKA_ERROR.none) return true;
+      bytes += read.countedBytes;
+    }
+    return bytes >= this.#minBytes;
   }
 
   /** Reads what has been committed since the last call, in the order of the request. */
   async advance(): Promise<void> {
-    let bytes = this.#bytes;
+    let count = 0;
     for (const read of this.#all) {
-      if (bytes >= this.#maxBytes && bytes > 0) return;
-      const before = read.bytes;
-      await read.advance(this.#maxBytes - bytes, this.#ending);
-      bytes += read.bytes - before;
+      if (this.#isFull) return;
+      if (!read.hasMore) continue;
+      if (++count % limits.kafkaElementsPerTurn === 0) await ownTurn();
+      const missingBytes = await this.#advance(read);
+      if (missingBytes === 0) continue;
+      // The batch is read again, because a request holds no records while it waits for room.
+      await this.#room.waitToAnswer(missingBytes);
+      await this.#advance(read);
     }
+  }
+
+  /** Adds the batches that fit. Returns the size of the answer's first batch if it has no room, or 0. */
+  async #advance(read: Read): Promise<number> {
+    const batches = await read.next(
+      Math.min(this.#freeBytes, read.freeBytes),
+      this.#room,
+      this.#ending,
+    );
+    const [first] = batches;
+    if (first === undefined) return 0;
+    const isFirst = this.#bytes === 0;
+    // Other requests can have taken room during the read.
+    const { freeBytes: ownBytes } = read;
+    const freeBytes = this.#freeBytes;
+    let bytesMax = Math.min(freeBytes, ownBytes);
+    if (isFirst && first.length > bytesMax) {
+      if (!this.#room.tryToAnswer(first.length)) return first.length;
+      bytesMax = first.length;
+      // After a wait, an earlier partition could have records, and this batch would not be the first.
+      this.#isDue = true;
+    }
+    const { bytes, leftOut } = read.add(batches, bytesMax);
+    this.#bytes += bytes;
+    this.#room.growAnswerTo(this.#bytes);
+    if (leftOut !== undefined) {
+      this.#droppedBytes += leftOut.length;
+      if (bytes + leftOut.length > ownBytes) read.close();
+      else this.#isFull = true;
+    }
+    // Only a read shows the size of a batch, and thousands of partitions can have one that is too large.
+    this.#isFull ||= this.#freeBytes <= 0 || this.#droppedBytes >= limits.kafkaFetchBytesMax;
+    return 0;
+  }
+
+  get #freeBytes(): number {
+    return Math.min(this.#maxBytes, this.#room.answerBytesMax) - this.#bytes;
   }
 
   /** Resolves after the next commit to one of the partitions, and at the latest after `ms`. */
   nextCommit(ms: number): Promise<void> {
     if (this.#all.some(({ hasMore }) => hasMore)) return Promise.resolve();
+    const wake = (): void => this.#wake?.();
+    this.#subscriptions ??= this.#all.map((read) => read.onCommit(wake));
     return new Promise((resolve) => {
-      const done = (): void => {
+      const timer = setTimeout(wake, ms);
+      this.#ending.addEventListener("abort", wake);
+      this.#wake = () => {
         clearTimeout(timer);
-        this.#ending.removeEventListener("abort", done);
-        for (const unsubscribe of subscriptions) unsubscribe();
+        this.#ending.removeEventListener("abort", wake);
+        this.#wake = undefined;
         resolve();
       };
-      const timer = setTimeout(done, ms);
-      this.#ending.addEventListener("abort", done);
-      const subscriptions = this.#all.map((read) => read.onCommit(done));
+      this.#room.giveWay = () => {
+        this.#isDue = true;
+        wake();
+      };
     });
+  }
+
+  unsubscribe(): void {
+    this.#room.giveWay = undefined;
+    for (const unsubscribe of this.#subscriptions ?? []) unsubscribe();
   }
 
   answer(): Response {
@@ -128,7 +201,8 @@ class Reads {
     }
     return {
       responses: this.#topics.map(({ topic = "", topicId, partitions }) => ({
-        ...{ topic, topicId },
+        topic,
+        topicId,
         partitions: partitions.map((read) => read.answer(this.#abortedTransactions)),
       })),
     };
@@ -150,9 +224,10 @@ class Read {
   readonly #bytesMax: number;
   readonly #batches: Uint8Array[] = [];
   #next: number;
-  /** The partition has failed after its first batches. */
+  /** The partition has failed, or its next batch does not fit. */
   #isOver = false;
-  bytes = 0;
+  #isAtLimit = false;
+  #bytes = 0;
   errorCode: number;
 
   constructor(asked: Asked, log: CommitLog | undefined, errorCode: number) {
@@ -164,10 +239,20 @@ class Read {
     this.#isOver = errorCode !== KAFKA_ERROR.none;
   }
 
+  /** What is left of the client's limit for this partition. */
+  get freeBytes(): number {
+    return this.#bytesMax - this.#bytes;
+  }
+
+  /** Towards `minBytes`. As in Kafka, a partition with more records than its limit counts as the limit. */
+  get countedBytes(): number {
+    return this.#isAtLimit ? Math.max(this.#bytes, this.#bytesMax) : this.#bytes;
+  }
+
   /** Whether there are records that the request has room for. */
   get hasMore(): boolean {
     if (this.#log === undefined || this.#isOver) return false;
-    const hasRoom = this.bytes === 0 || this.bytes < this.#bytesMax;
+    const hasRoom = this.#bytes === 0 || this.#bytes < this.#bytesMax;
     return hasRoom && this.#next !== this.#ends?.highWatermark;
   }
 
@@ -181,24 +266,50 @@ class Read {
     }
   }
 
-  async advance(bytesMax: number, signal: AbortSignal): Promise<void> {
-    if (this.#log === undefined || !this.hasMore) return;
-    const wanted = Math.max(1, Math.min(bytesMax, this.#bytesMax - this.bytes));
+  /** The next batches: at most `bytesMax`, or one. None after an error. */
+  async next(
+    bytesMax: number,
+    room: RequestRoom,
+    signal: AbortSignal,
+  ): Promise<readonly Uint8Array[]> {
+    const log = this.#log as CommitLog;
+    const wanted = Math.max(1, bytesMax);
     try {
-      const batches =
-        this.#log.readCached(this.#next, wanted) ??
-        (await this.#log.read(this.#next, wanted, signal));
-      for (const batch of batches) {
-        this.#batches.push(batch);
-        this.bytes += batch.length;
-        this.#next = batchEndOffset(batch);
-      }
+      return (
+        log.readCached(this.#next, wanted) ??
+        (await room.reading(wanted, () => log.read(this.#next, wanted, signal)))
+      );
     } catch (error) {
       this.#isOver = true;
-      if (signal.aborted) return;
       // What was read before is sent, and the client gets the error when it continues there.
-      if (this.bytes === 0) this.errorCode = dataErrorOf(ProglogError.from(error));
+      const isShown = this.#bytes === 0 && !signal.aborted;
+      if (isShown) this.errorCode = dataErrorOf(ProglogError.from(error));
+      return [];
     }
+  }
+
+  /** Adds the first batches, up to `bytesMax`. Returns their size, and the next one. */
+  add(
+    batches: readonly Uint8Array[],
+    bytesMax: number,
+  ): { readonly bytes: number; readonly leftOut: Uint8Array | undefined } {
+    let bytes = 0;
+    let count = 0;
+    for (const batch of batches) {
+      if (bytes + batch.length > bytesMax) break;
+      bytes += batch.length;
+      count += 1;
+      this.#next = batchEndOffset(batch);
+    }
+    for (const part of compacted(batches.slice(0, count), bytes)) this.#batches.push(part);
+    this.#bytes += bytes;
+    return { bytes, leftOut: batches[count] };
+  }
+
+  /** The next batch exceeds the limit of the partition. */
+  close(): void {
+    this.#isOver = true;
+    this.#isAtLimit = true;
   }
 
   onCommit(listener: () => void): () => void {
@@ -224,4 +335,18 @@ class Read {
       records: this.#batches,
     };
   }
+}
+
+/**
+ * Batches are views of buffers, which can have the batches of many other partitions too. They are copied
+ * if they would keep much more memory in use than their room.
+ */
+function compacted(batches: readonly Uint8Array[], bytes: number): readonly Uint8Array[] {
+  let keptBytes = 0;
+  let last: ArrayBufferLike | undefined;
+  for (const { buffer } of batches) {
+    keptBytes += VIEW_BYTES + (buffer === last ? 0 : buffer.byteLength);
+    last = buffer;
+  }
+  return keptBytes > 2 * bytes ? [Buffer.concat(batches, bytes)] : batches;
 }

@@ -296,9 +296,11 @@ async function fetched(
   groups: readonly AskedGroup[],
 ): Promise<FetchedTopics[]> {
   const asked = await answerEach(groups, ({ groupId, topics }) =>
-    (topics ?? storedTopics(call, table, groupId)).map(({ name, partitionIndexes }) => ({
-      ...{ groupId, name, partitions: partitionIndexes },
-    })),
+    (topics === null ? storedTopics(call, table, groupId) : withoutRepeatedPartitions(topics)).map(
+      ({ name, partitionIndexes }) => ({
+        ...{ groupId, name, partitions: partitionIndexes },
+      }),
+    ),
   );
   const all = asked.flat();
   const denied = await deniedNames(call, all);
@@ -316,6 +318,19 @@ async function fetched(
   });
   let at = 0;
   return asked.map(({ length }) => answers.slice(at, (at += length)));
+}
+
+/** The text of an offset can be a thousand times as long as the number that asks for it. */
+function withoutRepeatedPartitions(
+  topics: NonNullable<AskedGroup["topics"]>,
+): NonNullable<AskedGroup["topics"]> {
+  const byName = new Map<string, Set<number>>();
+  for (const { name, partitionIndexes } of topics) {
+    const indexes = byName.get(name) ?? new Set();
+    byName.set(name, indexes);
+    for (const index of partitionIndexes) indexes.add(index);
+  }
+  return Array.from(byName, ([name, indexes]) => ({ name, partitionIndexes: [...indexes] }));
 }
 
 function nothingAt(partitionIndex: number, errorCode: number): FetchedTopics[0]["partitions"][0] {

@@ -1,4 +1,5 @@
 /** The requests that this server answers, one file for each family of them. */
+import { limits } from "../../base/index.ts";
 import type { KafkaApiName } from "../../server/index.ts";
 import type { Api, ApiTable, RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
@@ -37,6 +38,7 @@ import {
   SYNC_GROUP,
 } from "../messages/index.ts";
 import type { WireReader, WireWriter } from "../wire.ts";
+import * as sizes from "./answer-sizes.ts";
 import * as cluster from "./cluster.ts";
 import * as configs from "./configs.ts";
 import { fetch } from "./fetch.ts";
@@ -59,8 +61,32 @@ export interface Handler {
   readonly isWaiting: boolean;
   /** The client must have authenticated, if this server requires that. */
   readonly needsLogin: boolean;
-  /** Resolves to undefined if the client wants no answer. Throws `INVALID_ARGUMENT` if it is malformed. */
-  answer(reader: WireReader, call: KafkaCall): Promise<WriteAnswer | undefined>;
+  /**
+   * The request waits for other clients, for minutes, and cannot give way. It holds no room meanwhile: the
+   * coordinator copies what it keeps, and has a limit of its own.
+   */
+  readonly isHandedOver: boolean;
+  /** Reads the request after its header. Throws `INVALID_ARGUMENT` if it is malformed. */
+  decode(reader: WireReader, version: number): DecodedRequest;
+}
+
+export interface DecodedRequest {
+  /** The memory of the request, and of the part of its work and its answer that grows with it. */
+  readonly workBytes: number;
+  /** Resolves to undefined if the client wants no answer. */
+  answer(call: KafkaCall): Promise<WriteAnswer | undefined>;
+}
+
+/** A byte of a request can become a character of two bytes, which the answer repeats; or a quarter of a number. */
+const CONVERTED_BYTES = 4;
+
+interface HandlerOptions<Table extends ApiTable> extends Partial<
+  Pick<Handler, "isPipelined" | "isWaiting" | "needsLogin" | "isHandedOver">
+> {
+  /** The memory for each element of the request. */
+  readonly elementBytes?: number;
+  /** The memory of the answer besides. Every answer that can be much larger than its request needs it. */
+  readonly answerBytes?: (request: RequestOf<Api<Table>>, call: KafkaCall) => MaybeLater<number>;
 }
 
 type Answer<Table extends ApiTable> = (
@@ -73,56 +99,81 @@ type MaybeLater<T> = T | Promise<T>;
 function handler<Table extends ApiTable>(
   api: Api<Table>,
   answer: Answer<Table>,
-  options: Partial<Pick<Handler, "isPipelined" | "isWaiting" | "needsLogin">> = {},
+  options: HandlerOptions<Table> = {},
 ): Handler {
-  const { isPipelined = false, isWaiting = false, needsLogin = true } = options;
+  const {
+    isPipelined = false,
+    isWaiting = false,
+    needsLogin = true,
+    isHandedOver = false,
+  } = options;
+  const { elementBytes = limits.kafkaElementBytes, answerBytes } = options;
+  const answerInRoom: Answer<Table> =
+    answerBytes === undefined
+      ? answer
+      : async (request, call) => {
+          await call.room.waitToAnswer(await answerBytes(request, call));
+          return answer(request, call);
+        };
+  // A function of its own, so that a request that is handed over does not stay in memory.
+  const encoded = async (
+    pending: ReturnType<Answer<Table>>,
+    version: number,
+  ): Promise<WriteAnswer | undefined> => {
+    const response = await pending;
+    if (response === undefined) return undefined;
+    return (writer) => api.encodeResponseInSteps(writer, response as never, version);
+  };
   return {
     api: api,
     name: api.name as KafkaApiName,
     isPipelined,
     isWaiting,
     needsLogin,
-    async answer(reader, call) {
-      const { version } = call;
+    isHandedOver,
+    decode(reader, version) {
       const request = api.decodeRequest(reader, version);
-      const response = await answer(request, call);
-      if (response === undefined) return undefined;
-      return (writer) => api.encodeResponseInSteps(writer, response as never, version);
+      const { elements, convertedBytes } = reader;
+      return {
+        workBytes:
+          limits.kafkaRequestCostBytes + elements * elementBytes + convertedBytes * CONVERTED_BYTES,
+        answer: (call) => encoded(answerInRoom(request, call), version),
+      };
     },
   };
 }
 
 export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
   [
-    handler(PRODUCE, produce, { isPipelined: true }),
+    handler(PRODUCE, produce, { isPipelined: true, elementBytes: limits.kafkaAppendBytes }),
     handler(FETCH, fetch, { isWaiting: true }),
     handler(LIST_OFFSETS, listOffsets),
-    handler(METADATA, metadata),
+    handler(METADATA, metadata, { answerBytes: sizes.metadata }),
     handler(API_VERSIONS, () => supportedVersions(), { needsLogin: false }),
     handler(SASL_HANDSHAKE, saslHandshake, { needsLogin: false }),
     handler(SASL_AUTHENTICATE, saslAuthenticate, { needsLogin: false }),
     handler(INIT_PRODUCER_ID, initProducerId),
     handler(OFFSET_FOR_LEADER_EPOCH, offsetForLeaderEpoch),
     handler(FIND_COORDINATOR, groups.findCoordinator),
-    handler(JOIN_GROUP, groups.joinGroup, { isWaiting: true }),
-    handler(SYNC_GROUP, groups.syncGroup, { isWaiting: true }),
+    handler(JOIN_GROUP, groups.joinGroup, { isWaiting: true, isHandedOver: true }),
+    handler(SYNC_GROUP, groups.syncGroup, { isWaiting: true, isHandedOver: true }),
     handler(HEARTBEAT, groups.heartbeat),
     handler(LEAVE_GROUP, groups.leaveGroup),
     handler(OFFSET_COMMIT, groups.offsetCommit),
-    handler(OFFSET_FETCH, groups.offsetFetch),
+    handler(OFFSET_FETCH, groups.offsetFetch, { answerBytes: sizes.offsetFetch }),
     handler(OFFSET_DELETE, groups.offsetDelete),
-    handler(DESCRIBE_GROUPS, groups.describeGroups),
-    handler(LIST_GROUPS, groups.listGroups),
+    handler(DESCRIBE_GROUPS, groups.describeGroups, { answerBytes: sizes.describeGroups }),
+    handler(LIST_GROUPS, groups.listGroups, { answerBytes: sizes.listGroups }),
     handler(DELETE_GROUPS, groups.deleteGroups),
-    handler(CREATE_TOPICS, topics.createTopics),
+    handler(CREATE_TOPICS, topics.createTopics, { answerBytes: sizes.createTopics }),
     handler(DELETE_TOPICS, topics.deleteTopics),
     handler(CREATE_PARTITIONS, topics.createPartitions),
     handler(DELETE_RECORDS, topics.deleteRecords),
-    handler(DESCRIBE_CONFIGS, configs.describeConfigs),
+    handler(DESCRIBE_CONFIGS, configs.describeConfigs, { answerBytes: sizes.describeConfigs }),
     handler(ALTER_CONFIGS, configs.alterConfigs),
     handler(INCREMENTAL_ALTER_CONFIGS, configs.incrementalAlterConfigs),
     handler(DESCRIBE_CLUSTER, cluster.describeCluster),
-    handler(DESCRIBE_LOG_DIRS, cluster.describeLogDirs),
+    handler(DESCRIBE_LOG_DIRS, cluster.describeLogDirs, { answerBytes: sizes.describeLogDirs }),
     handler(DESCRIBE_ACLS, cluster.describeAcls),
     handler(CREATE_ACLS, cluster.createAcls),
     handler(DELETE_ACLS, cluster.deleteAcls),

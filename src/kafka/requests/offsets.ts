@@ -46,7 +46,7 @@ export async function listOffsets(
       return { partitionIndex, errorCode: KAFKA_ERROR.unsupportedVersion };
     }
     try {
-      const found = await find(log, timestamp, call.ending);
+      const found = await find(log, timestamp, call);
       const leaderEpoch = found.offset === NOTHING.offset ? NO_EPOCH : term;
       return { partitionIndex, errorCode: KAFKA_ERROR.none, ...found, leaderEpoch };
     } catch (error) {
@@ -56,10 +56,10 @@ export async function listOffsets(
   return { topics: answers };
 }
 
-async function find(log: CommitLog, timestamp: number, signal: AbortSignal): Promise<Found> {
+async function find(log: CommitLog, timestamp: number, call: KafkaCall): Promise<Found> {
   if (timestamp === END) return { offset: log.highWatermark, timestamp: -1 };
   if (timestamp === START) return { offset: log.lowestOffset, timestamp: -1 };
-  return atTime(log, timestamp, signal);
+  return call.room.reading(limits.kafkaSearchStepBytes, () => atTime(log, timestamp, call.ending));
 }
 
 /**

@@ -1,0 +1,110 @@
+/**
+ * The memory of answers that can be much larger than their requests: their objects and their encoded
+ * bytes. It is leased before the answer is built. Permissions are not checked, so the size can be too high.
+ */
+import { limits } from "../../base/index.ts";
+import type { RequestOf } from "../api.ts";
+import type { KafkaCall } from "../call.ts";
+import type {
+  CREATE_TOPICS,
+  DESCRIBE_CONFIGS,
+  DESCRIBE_GROUPS,
+  DESCRIBE_LOG_DIRS,
+  LIST_GROUPS,
+  METADATA,
+  OFFSET_FETCH,
+} from "../messages/index.ts";
+import { TOPIC_CONFIGS } from "../topic-configs.ts";
+import { sumEach, topicNamed } from "./elements.ts";
+
+/** An object with a few numbers, its place in a list, and its encoding. */
+const ROW_BYTES = 160;
+/** A character of a text has at most three bytes of UTF-8. */
+const CHAR_BYTES = 3;
+/** Each setting of a topic is shown with its synonyms, which repeat the value. */
+const TOPIC_SETTINGS_BYTES = 2 * (TOPIC_CONFIGS.size * ROW_BYTES + limits.topicSettingsBytesMax);
+
+export function metadata({ topics }: RequestOf<typeof METADATA>, call: KafkaCall): Promise<number> {
+  if (topics === null || (call.version === 0 && topics.length === 0)) return allTopics(call);
+  return sumEach(topics, ({ name, topicId }) =>
+    partitionsOf(call, name ?? call.topicWithId(topicId)),
+  );
+}
+
+export function describeLogDirs(
+  { topics }: RequestOf<typeof DESCRIBE_LOG_DIRS>,
+  call: KafkaCall,
+): Promise<number> {
+  if (topics === null) return allTopics(call);
+  return sumEach(topics, ({ topic }) => partitionsOf(call, topic));
+}
+
+function allTopics(call: KafkaCall): Promise<number> {
+  return sumEach(
+    call.log.topics(),
+    ({ name, partitions }) =>
+      limits.kafkaElementBytes + name.length + ROW_BYTES * partitions.length,
+  );
+}
+
+function partitionsOf(call: KafkaCall, name: string | undefined): number {
+  return name === undefined ? 0 : ROW_BYTES * (topicNamed(call, name)?.partitions.length ?? 0);
+}
+
+export function describeConfigs({ resources }: RequestOf<typeof DESCRIBE_CONFIGS>): number {
+  return resources.length * TOPIC_SETTINGS_BYTES;
+}
+
+export function createTopics({ topics }: RequestOf<typeof CREATE_TOPICS>): number {
+  return topics.length * TOPIC_SETTINGS_BYTES;
+}
+
+/** No partition is answered twice, so the texts of the offsets are at most those of the whole table. */
+export async function offsetFetch(
+  request: RequestOf<typeof OFFSET_FETCH>,
+  call: KafkaCall,
+): Promise<number> {
+  const { table } = call.coordinator;
+  const groups = request.groups.length > 0 ? request.groups : [request];
+  const counted = new Set<string>();
+  const count = await sumEach(groups, ({ groupId, topics }) => {
+    if (topics !== null) return topics.reduce((sum, each) => sum + each.partitionIndexes.length, 0);
+    if (counted.has(groupId)) return 0;
+    counted.add(groupId);
+    // A new leader may have read the table by the time of the answer.
+    return table === undefined ? limits.topicPartitionsMax : [...table.offsets(groupId)].length;
+  });
+  const textBytes = Math.min(count * limits.groupOffsetTextBytesMax, limits.groupTableBytesMax);
+  return count * ROW_BYTES + textBytes;
+}
+
+export function describeGroups(
+  { groups }: RequestOf<typeof DESCRIBE_GROUPS>,
+  call: KafkaCall,
+): Promise<number> {
+  return sumEach(new Set(groups), (groupId) => {
+    const group = call.coordinator.describe(groupId);
+    if (group === undefined) return 0;
+    let bytes = textBytes(group.protocolType, group.protocolData);
+    for (const member of group.members) {
+      const { memberId, groupInstanceId, clientId, clientHost } = member;
+      bytes += ROW_BYTES + textBytes(memberId, groupInstanceId, clientId, clientHost);
+      bytes += member.memberMetadata.length + member.memberAssignment.length;
+    }
+    return bytes;
+  });
+}
+
+export function listGroups(
+  _request: RequestOf<typeof LIST_GROUPS>,
+  call: KafkaCall,
+): Promise<number> {
+  return sumEach(
+    call.coordinator.list(),
+    ({ groupId, protocolType }) => ROW_BYTES + textBytes(groupId, protocolType),
+  );
+}
+
+function textBytes(...texts: readonly (string | null)[]): number {
+  return CHAR_BYTES * texts.reduce((sum, text) => sum + (text?.length ?? 0), 0);
+}

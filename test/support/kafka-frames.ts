@@ -1,0 +1,19 @@
+import type { Api, ApiTable } from "../../src/kafka/api.ts";
+import { Frames } from "../../src/kafka/frames.ts";
+import { encodeRequestHeader } from "../../src/kafka/messages/index.ts";
+import { WireWriter } from "../../src/kafka/wire.ts";
+
+/** A request as it is sent: with its length and its header. */
+export function requestFrame<T extends ApiTable>(
+  api: Api<T>,
+  version: number,
+  request: object,
+): Buffer {
+  const writer = new WireWriter();
+  const header = { apiKey: api.key, apiVersion: version, correlationId: 1, clientId: "t" };
+  encodeRequestHeader(writer, header);
+  api.encodeRequest(writer, request as never, version);
+  const length = Buffer.alloc(Frames.LENGTH_BYTES);
+  length.writeInt32BE(writer.length);
+  return Buffer.concat([length, ...writer.finish()]);
+}
