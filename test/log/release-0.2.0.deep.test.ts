@@ -1,0 +1,75 @@
+/** Opens data directories of release 0.2.0 with the current code. */
+import assert from "node:assert/strict";
+import { cpSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { startAgent } from "../../src/agent/index.ts";
+import { connect } from "../../src/client/index.ts";
+import { HEARTBEAT, SYNC_GROUP } from "../../src/kafka/messages/index.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+import { makeFolder } from "../support/program.ts";
+import { root } from "../support/root.ts";
+import { runCli } from "../support/server.ts";
+import { produceStamped, storedState } from "../support/stored-state.ts";
+import type { StoredFixture } from "../support/stored-state.ts";
+
+const FIXTURE = join(root, "test", "fixtures", "release-0.2.0");
+const expected = JSON.parse(readFileSync(join(FIXTURE, "expected.json"), "utf8")) as Readonly<
+  Record<"clean" | "killed", StoredFixture>
+>;
+const OUT_OF_ORDER_SEQUENCE_NUMBER = 45;
+
+/** Members keep their generation and their partitions, without a rebalance. */
+async function continueMembers(kafka: KafkaClient, { members }: StoredFixture): Promise<void> {
+  assert.equal(members.length, 2);
+  for (const { assignment, ...member } of members) {
+    assert.equal((await kafka.ask(HEARTBEAT, 3, member)).errorCode, 0);
+    const synced = await kafka.ask(SYNC_GROUP, 3, { ...member, assignments: [] });
+    assert.equal(Buffer.from(synced.assignment).toString("base64"), assignment);
+  }
+}
+
+/** A repeated batch gets its old offset, a gap is rejected, and the next batch is stored. */
+async function continueProducers(kafka: KafkaClient, { batches }: StoredFixture): Promise<void> {
+  assert.equal(batches.length, 6);
+  for (const batch of batches) {
+    assert.deepEqual(await produceStamped(kafka, batch), {
+      errorCode: 0,
+      baseOffset: batch.offset,
+    });
+    const after = (records: number) => {
+      const stamp = { ...batch.stamp, sequence: batch.stamp.sequence + records };
+      return produceStamped(kafka, { ...batch, stamp });
+    };
+    assert.equal((await after(batch.values.length)).errorCode, 0);
+    assert.equal((await after(3 * batch.values.length)).errorCode, OUT_OF_ORDER_SEQUENCE_NUMBER);
+  }
+}
+
+describe("a data directory of release 0.2.0", () => {
+  for (const name of ["clean", "killed"] as const) {
+    test(`${name}: topics and groups are whole, and members and producers continue`, async (t) => {
+      const dataDir = join(makeFolder(t), "data");
+      cpSync(join(FIXTURE, name), dataDir, { recursive: true });
+      const verified = await runCli(["log", "verify", dataDir]);
+      assert.equal(verified.code, 0, verified.stdout + verified.stderr);
+
+      const settings = { dataDir, rpcPort: 0, bindAddr: "127.0.0.1:0", kafkaPort: "auto" } as const;
+      await using server = await startAgent(settings);
+      const { rpcAddress, kafkaAddress = "" } = server;
+      assert.deepEqual(await storedState(rpcAddress, kafkaAddress), expected[name].state);
+      await using client = connect(rpcAddress);
+      assert.ok((await client.reclaimStatus()).reclaimedBytes > 0, "segments were rewritten");
+      using kafka = await KafkaClient.open(kafkaAddress);
+      await continueMembers(kafka, expected[name]);
+      await continueProducers(kafka, expected[name]);
+      assert.equal((await server.commitLog.createProducer("importer")).epoch, 1);
+
+      const continued = await storedState(rpcAddress, kafkaAddress);
+      await client.close();
+      await server.close();
+      await using again = await startAgent(settings);
+      assert.deepEqual(await storedState(again.rpcAddress, again.kafkaAddress ?? ""), continued);
+    });
+  }
+});

@@ -1,0 +1,85 @@
+/** What a server's data directory holds, as its clients see it. Servers of all versions since 0.2.0 can be asked. */
+import assert from "node:assert/strict";
+import { encodeBatch, GROUPS_TOPIC } from "../../src/base/index.ts";
+import type { ProducerStamp } from "../../src/base/index.ts";
+import { ClusterClient, connect } from "../../src/client/index.ts";
+import type { Client } from "../../src/client/index.ts";
+import { OFFSET_FETCH, PRODUCE } from "../../src/kafka/messages/index.ts";
+import { KafkaClient } from "./kafka-client.ts";
+
+/** A batch of an idempotent producer of Kafka, and the offset that it got. */
+export interface StampedBatch {
+  readonly topic: string;
+  readonly partition: number;
+  readonly stamp: ProducerStamp;
+  readonly values: readonly string[];
+  readonly offset?: number;
+}
+
+export interface StoredMember {
+  readonly groupId: string;
+  readonly generationId: number;
+  readonly memberId: string;
+  readonly groupInstanceId: string | null;
+  /** In base64. */
+  readonly assignment: string;
+}
+
+/** One data directory of `test/fixtures/release-0.2.0`. */
+export interface StoredFixture {
+  readonly state: unknown;
+  /** The last batch of each producer in each partition. */
+  readonly batches: readonly StampedBatch[];
+  readonly members: readonly StoredMember[];
+}
+
+const text = (bytes: Uint8Array | null): string | null =>
+  bytes === null ? null : Buffer.from(bytes).toString();
+
+/** All topics with their records, and all groups with their members and committed offsets. */
+export async function storedState(rpcAddress: string, kafkaAddress: string): Promise<unknown> {
+  await using client = connect(rpcAddress);
+  const topics: unknown[] = [await partitionOf(client, "default", 0)];
+  for await (const { name, id, settings, partitions } of client.topics()) {
+    if (name === GROUPS_TOPIC) continue;
+    const all = await Promise.all(partitions.map((_, at) => partitionOf(client, name, at)));
+    topics.push({ name, id, settings, partitions: all });
+  }
+  await using cluster = new ClusterClient(rpcAddress);
+  using kafka = await KafkaClient.open(kafkaAddress);
+  const groups: unknown[] = [];
+  const listed = await cluster.ask("ListGroups", { prefix: "", after: undefined, limit: 0 });
+  for (const { name } of listed.groups) {
+    const { state, members } = await cluster.ask("DescribeGroup", { group: name });
+    const offsets = await kafka.ask(OFFSET_FETCH, 5, { groupId: name, topics: null });
+    assert.equal(offsets.errorCode, 0);
+    const named = members.map(({ id, clientId, clientHost }) => [id, clientId, clientHost]);
+    groups.push({ name, state, members: named, offsets: offsets.topics });
+  }
+  return JSON.parse(JSON.stringify({ topics, groups }));
+}
+
+async function partitionOf(client: Client, name: string, partition: number): Promise<unknown> {
+  const topic = client.topic(name, { partition });
+  const { lowest, next } = await topic.offsets();
+  const records: unknown[] = [];
+  for await (const { offset, timestampMs, key, value, headers } of topic.records()) {
+    const plain = headers.map((header) => [header.key, text(header.value)]);
+    records.push([offset, timestampMs, text(key), text(value), plain]);
+  }
+  return { lowest, next, records };
+}
+
+/** Sends a batch. `pack` may compress it. */
+export async function produceStamped(
+  kafka: KafkaClient,
+  { topic, partition, stamp, values }: StampedBatch,
+  pack: (batch: Uint8Array) => Uint8Array = (batch) => batch,
+): Promise<{ readonly errorCode: number; readonly baseOffset: number }> {
+  const inputs = values.map((value) => ({ value: Buffer.from(value) }));
+  const records = pack(encodeBatch(inputs, { nowMs: 1_700_000_000_000, stamp }));
+  const topicData = [{ name: topic, partitionData: [{ index: partition, records }] }];
+  const answer = await kafka.ask(PRODUCE, 9, { acks: -1, timeoutMs: 30_000, topicData });
+  const { errorCode, baseOffset } = answer.responses[0]?.partitionResponses[0] ?? assert.fail();
+  return { errorCode, baseOffset };
+}
