@@ -66,7 +66,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/kill.",
       "/image.",
       "/chaos.",
-      "/upgrade.",
+      "/upgrade",
       "/partitions.",
       "/leader-kills.",
       "/attacks.",

@@ -9,8 +9,7 @@ import type { Client } from "../../src/client/index.ts";
 import { makeFolder, runProgram } from "../support/program.ts";
 import { AgentProcess } from "./support/agent.ts";
 import { ClusterProcesses } from "./support/cluster.ts";
-import { installRelease, PRESENT, VersionClient } from "./support/upgrade.ts";
-import type { Version } from "./support/upgrade.ts";
+import { installRelease, PRESENT, replaceAll, VersionClient } from "./support/upgrade.ts";
 
 /** Small segments, so that each version opens finished ones of the other. */
 const FLAGS = ["--segment-bytes", "64KiB"];
@@ -58,27 +57,9 @@ test("a cluster of 0.1.0 is upgraded, and can go back until it has a topic", asy
     for (const other of others) assert.deepEqual(other, first, "all servers have the same log");
   };
 
-  /** Installs a version on one server after another, on the leader last. */
-  const replaceAll = async (
-    version: Version,
-    progress: Progress,
-    check: (at: number, rest: readonly number[]) => void = () => undefined,
-  ): Promise<void> => {
-    const leader = await cluster.leader();
-    const rest: number[] = [...PLACES.filter((at) => at !== leader), leader];
-    for (let at = rest.shift(); at !== undefined; at = rest.shift()) {
-      await progress();
-      assert.equal(await cluster.end(at, "SIGTERM"), 0);
-      cluster.install(at, version.main);
-      await cluster.run(at);
-      check(at, rest);
-    }
-    await progress();
-  };
-
   await t.test("an upgrade loses no call, and topics wait for the last server", async () => {
     await underLoad("upgrade", async (progress) => {
-      await replaceAll(PRESENT, progress, (at, rest) => {
+      await replaceAll(cluster, PRESENT, progress, (at, rest) => {
         const [older] = rest;
         if (older === undefined) return;
         const names = rest.toSorted().map((each) => `server-${each}`);
@@ -91,12 +72,12 @@ test("a cluster of 0.1.0 is upgraded, and can go back until it has a topic", asy
   });
 
   await t.test("the way back loses no call", async () => {
-    await underLoad("way back", (progress) => replaceAll(released, progress));
+    await underLoad("way back", (progress) => replaceAll(cluster, released, progress));
   });
 
   await t.test("clients of 0.1.0 continue to use default after a topic was created", async () => {
     await underLoad("topics", async (progress) => {
-      await replaceAll(PRESENT, progress);
+      await replaceAll(cluster, PRESENT, progress);
       assert.match(createTopic(cluster.addresses.join(",")), /orders was created/);
       await progress();
     });

@@ -15,7 +15,7 @@ export interface KafkaLeaderKills {
 
 const PARTITIONS = 3;
 /** More than our programs have in flight, so that the next leader acknowledged some of them. */
-const ACKNOWLEDGEMENTS = 100;
+export const ACKNOWLEDGEMENTS = 100;
 
 /** A number that the client sent, with its place. */
 type Sent = readonly [partition: number, offset: number, number: number];
@@ -37,12 +37,7 @@ export async function killKafkaLeaders(folder: string, kills: number): Promise<K
   await using confluent = await KafkaProgram.start("confluent");
   const programs: Readonly<Record<LoadClient, KafkaProgram>> = { java, confluent };
   await using cluster = await ClusterProcesses.start({ folder, hasKafka: true });
-  const [address = ""] = cluster.addresses;
-  const from = Array.from({ length: PARTITIONS }, () => 0);
-  for (const topic of LOAD_CLIENTS) {
-    await proglog(address, "topic", "create", topic, "--partitions", `${PARTITIONS}`);
-    await programs[topic].ask("load", { servers: cluster.kafkaAddresses, topic, from });
-  }
+  for (const topic of LOAD_CLIENTS) await startLoad(programs[topic], cluster, topic);
   const progress = (): Promise<unknown> =>
     Promise.all(
       LOAD_CLIENTS.map((name) => programs[name].ask("progress", { count: ACKNOWLEDGEMENTS })),
@@ -58,19 +53,39 @@ export async function killKafkaLeaders(folder: string, kills: number): Promise<K
     await cluster.run(leader);
   }
   const acknowledged = { java: 0, confluent: 0 };
-  for (const name of LOAD_CLIENTS) {
-    const report = await programs[name].ask<LoadReport>("stop");
-    // The client repeats what a leader did not acknowledge, until another one does.
-    assert.deepEqual(report.failed, [], name);
-    const count = report.acknowledged.length;
-    assertWhole(`the producer of ${name}`, report.acknowledged, count);
-    assertWhole(`the consumer of ${name}`, report.read, count);
-    for (const at of cluster.addresses.keys()) {
-      assertWhole(`server ${at}`, await readOwn(cluster, at, name), count);
-    }
-    acknowledged[name] = count;
-  }
+  for (const name of LOAD_CLIENTS)
+    acknowledged[name] = await stopLoad(programs[name], cluster, name);
   return { acknowledged, gapsMs: gapsMs.sort((a, b) => a - b) };
+}
+
+/** Creates a topic, and starts the program's idempotent producer and its consumer. */
+export async function startLoad(
+  program: KafkaProgram,
+  cluster: ClusterProcesses,
+  topic: string,
+): Promise<void> {
+  const [address = ""] = cluster.addresses;
+  await proglog(address, "topic", "create", topic, "--partitions", `${PARTITIONS}`);
+  const from = Array.from({ length: PARTITIONS }, () => 0);
+  await program.ask("load", { servers: cluster.kafkaAddresses, topic, from });
+}
+
+/** Ends the load, and checks the records of the consumer and of each server. Returns their count. */
+export async function stopLoad(
+  program: KafkaProgram,
+  cluster: ClusterProcesses,
+  topic: string,
+): Promise<number> {
+  const report = await program.ask<LoadReport>("stop");
+  // The client repeats what a leader did not acknowledge, until another one does.
+  assert.deepEqual(report.failed, [], topic);
+  const count = report.acknowledged.length;
+  assertWhole(`the producer of ${topic}`, report.acknowledged, count);
+  assertWhole(`the consumer of ${topic}`, report.read, count);
+  for (const at of cluster.addresses.keys()) {
+    assertWhole(`server ${at}`, await readOwn(cluster, at, topic), count);
+  }
+  return count;
 }
 
 /**

@@ -1,3 +1,4 @@
+import assert from "node:assert/strict";
 import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
@@ -6,6 +7,7 @@ import { cleanEnvironment } from "../../support/program.ts";
 import { root } from "../../support/root.ts";
 import { Acks } from "./acks.ts";
 import { MAIN } from "./agent.ts";
+import type { ClusterProcesses } from "./cluster.ts";
 
 /** The compiled programs of a version. */
 export interface Version {
@@ -25,6 +27,25 @@ export function installRelease(folder: string, version: "0.1.0" | "0.2.0"): Vers
   installOffline(folder, join(root, "test", "fixtures", `release-${version}`, "package.tar.gz"));
   const dist = join(folder, "node_modules", "proglog", "dist");
   return { main: join(dist, "cli", "main.js"), client: join(dist, "client", "index.js") };
+}
+
+/** Installs a version on one server after another, on the leader last. Clients make progress around each step. */
+export async function replaceAll(
+  cluster: ClusterProcesses,
+  version: Version,
+  progress: () => Promise<unknown>,
+  check: (at: number, rest: readonly number[]) => Promise<void> | void = () => undefined,
+): Promise<void> {
+  const leader = await cluster.leader();
+  const rest = [...[...cluster.addresses.keys()].filter((at) => at !== leader), leader];
+  for (let at = rest.shift(); at !== undefined; at = rest.shift()) {
+    await progress();
+    assert.equal(await cluster.end(at, "SIGTERM"), 0);
+    cluster.install(at, version.main);
+    await cluster.run(at);
+    await check(at, rest);
+  }
+  await progress();
 }
 
 const PATIENCE_MS = 60_000;
