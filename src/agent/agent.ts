@@ -144,6 +144,7 @@ async function start(config: AgentConfig, options: AgentOptions, parts: Parts): 
   });
   const cluster = await Cluster.start(data, {
     security,
+    gate: security.gate,
     status,
     observer,
     onFailure,

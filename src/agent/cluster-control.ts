@@ -1,4 +1,4 @@
-import { CONTROL_CODECS } from "../api/index.ts";
+import { CLUSTER_METHODS, CONTROL_CODECS } from "../api/index.ts";
 import type {
   ClusterMember,
   ClusterStatus,
@@ -17,7 +17,8 @@ import {
 } from "../base/index.ts";
 import type { Clock, ConfigurationMember, Observer, TopicPartition } from "../base/index.ts";
 import type { PeerDescription, Replica, ServerDescription } from "../replica/index.ts";
-import type { ClusterControl, GroupControl } from "../server/index.ts";
+import { permissionOfMethod } from "../server/index.ts";
+import type { CallAccess, Caller, ClusterControl, Gate, GroupControl } from "../server/index.ts";
 import type { PeerCalls } from "../transport/index.ts";
 import type { Departure } from "./departure.ts";
 import { changeOrTimeout, transferTo } from "./hand-over.ts";
@@ -39,6 +40,8 @@ export interface AgentControlParts {
   readonly learn: (member: ConfigurationMember) => void;
   /** Undefined until the ports are created. */
   readonly groups: () => GroupControl | undefined;
+  /** Undefined: every client has all permissions. */
+  readonly gate: Gate | undefined;
   readonly observer: Observer;
   readonly clock?: Clock | undefined;
 }
@@ -47,6 +50,13 @@ const OF_TOPICS: ReadonlySet<ControlMethodName> = new Set([
   "CreateTopic",
   "SetTopic",
   "DeleteTopic",
+]);
+
+const OF_GROUPS: ReadonlySet<ControlMethodName> = new Set([
+  "ListGroups",
+  "DescribeGroup",
+  "ResetGroup",
+  "DeleteGroup",
 ]);
 
 /** They change nothing, and monitoring can repeat them often. */
@@ -64,15 +74,21 @@ type Answered<Name extends ControlMethodName> = ControlMethods[Name]["response"]
 /** The leader sends this to a server that it will remove. */
 const DEPART = "Depart";
 
+/** Precedes the name of a command whose permission the leader must check. A leader of 0.2.0 rejects it. */
+const CHECKED = "Checked";
+
 /** A forwarded command: the name of the method, and the request in the encoding of clients. */
 interface ForwardedCall {
   readonly name: ControlMethodName | typeof DEPART;
   readonly request: Buffer;
+  /** The client, if the leader must check its permission. */
+  readonly caller?: Pick<Caller, "subject" | "peer"> | undefined;
 }
 
 /**
  * Commands of operators. The leader executes them; other servers forward them to it, one hop, and return the answer. The
- * server that receives the command checks the permission of the operator.
+ * server that receives the command checks the permission of the operator. Only for a client that may use some
+ * consumer groups, and not all, the leader decides by its own access list.
  */
 export class AgentControl implements ClusterControl {
   readonly #parts: AgentControlParts;
@@ -97,13 +113,15 @@ export class AgentControl implements ClusterControl {
   async ask<Name extends ControlMethodName>(
     name: Name,
     request: Asked<Name>,
+    access?: CallAccess,
   ): Promise<Answered<Name>> {
     const { replica } = this.#parts;
     for (let attempt = 1; ; attempt++) {
       const { leader } = replica;
       try {
-        if (replica.decides || leader === undefined) return await this.#decide(name, request);
-        const answer = this.#forward(leader, name, request);
+        if (replica.decides || leader === undefined)
+          return await this.#decide(name, request, access);
+        const answer = this.#forward(leader, name, request, access);
         if (!this.#isOwnRemoval(name, request)) return await answer;
         return await this.ownRemoval.asked(answer, {});
       } catch (error) {
@@ -128,6 +146,7 @@ export class AgentControl implements ClusterControl {
     leader: ConfigurationMember,
     name: Name,
     request: Asked<Name>,
+    access: CallAccess | undefined,
   ): Promise<Answered<Name>> {
     // A leader of 0.2.0 would delete the records of partition 0.
     checkPartitionOfDefault(request);
@@ -137,7 +156,13 @@ export class AgentControl implements ClusterControl {
     if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
     const { encodeRequest, decodeResponse } = CONTROL_CODECS[name];
     const log = topicOf(request) ?? "";
-    const payload = encodeForwardedCall({ name, request: encodeRequest({ ...request, log }) });
+    const caller =
+      OF_GROUPS.has(name) && access?.allowsAllGroups === false ? access.caller : undefined;
+    const payload = encodeForwardedCall({
+      name,
+      request: encodeRequest({ ...request, log }),
+      caller,
+    });
     const timeoutMs = limits.controlTimeoutMs;
     const answer = this.#parts.calls.call(leader, "control", payload, { timeoutMs });
     return decodeResponse(
@@ -151,20 +176,25 @@ export class AgentControl implements ClusterControl {
     );
   }
 
-  async #answer({ name, request }: ForwardedCall): Promise<Uint8Array> {
-    const { replica, departure } = this.#parts;
+  async #answer({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
+    const { replica, departure, gate } = this.#parts;
     if (name === DEPART) {
       await departure.begin();
       return new Uint8Array();
     }
     if (!replica.decides) throw replica.notLeader();
     const { decodeRequest, encodeResponse } = CONTROL_CODECS[name];
-    return encodeResponse((await this.#decide(name, decodeRequest(request))) as never);
+    const { path } = CLUSTER_METHODS[name];
+    const access =
+      caller &&
+      gate?.accessOf(gate.callerAt(caller.subject, caller.peer), permissionOfMethod(path), path);
+    return encodeResponse((await this.#decide(name, decodeRequest(request), access)) as never);
   }
 
   async #decide<Name extends ControlMethodName>(
     name: Name,
     request: Asked<Name>,
+    access?: CallAccess,
   ): Promise<Answered<Name>> {
     const { replica, observer } = this.#parts;
     checkPartitionOfDefault(request);
@@ -206,13 +236,13 @@ export class AgentControl implements ClusterControl {
         return {};
       }
       case "ListGroups":
-        return this.#groups.list(request as Asked<"ListGroups">);
+        return this.#groups.list(request as Asked<"ListGroups">, access);
       case "DescribeGroup":
-        return this.#groups.describe(request as Asked<"DescribeGroup">);
+        return this.#groups.describe(request as Asked<"DescribeGroup">, access);
       case "ResetGroup":
-        return this.#groups.reset(request as Asked<"ResetGroup">);
+        return this.#groups.reset(request as Asked<"ResetGroup">, access);
       case "DeleteGroup":
-        return this.#groups.delete(request as Asked<"DeleteGroup">);
+        return this.#groups.delete(request as Asked<"DeleteGroup">, access);
     }
   }
 
@@ -425,20 +455,31 @@ function loggable(request: object): Record<string, string> {
   return Object.fromEntries(given.map(([name, value]) => [name, textOf(value)]));
 }
 
-/** Length of the name u8 · name · request. */
-function encodeForwardedCall({ name, request }: ForwardedCall): Uint8Array {
-  return Buffer.concat([Buffer.of(name.length), Buffer.from(name), request]);
+/** Texts, each after its length u8, then the request: the name, or `CHECKED` · subject · peer · name. */
+function encodeForwardedCall({ name, request, caller }: ForwardedCall): Uint8Array {
+  const texts = caller === undefined ? [name] : [CHECKED, caller.subject, caller.peer, name];
+  return Buffer.concat([
+    ...texts.flatMap((text) => [Buffer.of(text.length), Buffer.from(text)]),
+    request,
+  ]);
 }
 
 function decodeForwardedCall(payload: Uint8Array): ForwardedCall {
   const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length);
-  const end = 1 + (bytes[0] ?? 0);
-  const name = bytes.toString("utf8", 1, end);
+  let end = 0;
+  const nextText = (): string => {
+    const at = end + 1;
+    end = at + (bytes[end] ?? 0);
+    return bytes.toString("utf8", at, end);
+  };
+  const first = nextText();
+  const caller = first === CHECKED ? { subject: nextText(), peer: nextText() } : undefined;
+  const name = caller === undefined ? first : nextText();
   if (name !== DEPART && !Object.hasOwn(CONTROL_CODECS, name)) {
     throw new ProglogError(
       "UNKNOWN_METHOD",
       `this version has no method ${JSON.stringify(name.slice(0, 64))}`,
     );
   }
-  return { name: name as ForwardedCall["name"], request: bytes.subarray(end) };
+  return { name: name as ForwardedCall["name"], request: bytes.subarray(end), caller };
 }

@@ -2,7 +2,7 @@ import type { Observer, ProglogError } from "../base/index.ts";
 import type { DataDirectory } from "../log/index.ts";
 import type { Replica, ReplicaTiming } from "../replica/index.ts";
 import { initialConfiguration } from "../replica/index.ts";
-import type { GroupControl } from "../server/index.ts";
+import type { Gate, GroupControl } from "../server/index.ts";
 import { Autopilot } from "./autopilot.ts";
 import type { AutopilotOptions } from "./autopilot.ts";
 import { Bootstrapper } from "./bootstrapper.ts";
@@ -34,6 +34,8 @@ export interface ClusterOptions {
   /** Absent: only an operator removes servers. */
   readonly autopilot?: AutopilotOptions | undefined;
   readonly security: PeerSecurity;
+  /** Checks commands that other servers forward for their clients. Undefined without access control. */
+  readonly gate?: Gate | undefined;
   readonly status: Pick<Status, "describe" | "stands">;
   readonly observer: Observer;
   readonly onFailure: (error: ProglogError) => void;
@@ -70,7 +72,7 @@ export class Cluster {
 
   private constructor(
     data: DataLog,
-    { status, observer, onRemoved, autopilot, ports = {} }: ClusterOptions,
+    { status, observer, onRemoved, autopilot, gate, ports = {} }: ClusterOptions,
     made: Pick<Cluster, "replica" | "links"> & { readonly addresses: PeerAddresses },
   ) {
     this.replica = made.replica;
@@ -92,6 +94,7 @@ export class Cluster {
       membership: () => this.#membership,
       learn: (member) => made.links.links.learn(member),
       groups: () => this.#groups,
+      gate,
       observer,
       clock: ports.clock,
     });

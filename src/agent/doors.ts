@@ -147,7 +147,7 @@ export class Doors {
 
   /** Updates the metrics of consumer groups. */
   collectLag(): Promise<void> {
-    return this.#kafka.lag.update();
+    return this.#kafka.updateMetrics();
   }
 
   /** Opens the ports. Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address cannot be used. */

@@ -62,7 +62,7 @@ export class Security implements Disposable {
   #peerContext: SecureContextOptions | undefined;
 
   private constructor(config: AgentConfig, options: SecurityOptions, files: Files) {
-    const { logName, observer, clusterName } = options;
+    const { observer, clusterName } = options;
     this.#files = files;
     this.#clusterName = clusterName;
     this.#allowsSharedPeers = config.peerTlsShared;
@@ -86,7 +86,7 @@ export class Security implements Disposable {
     }
     if (files.policy === undefined && config.serverTlsCaFile === "") return;
     const auditAll = config.aclAudit === "all";
-    this.gate = new Gate({ authorizer: this.#authorizer, log: logName, observer, auditAll });
+    this.gate = new Gate({ authorizer: this.#authorizer, observer, auditAll });
   }
 
   /** Rejects with `CONFIGURATION` when a file cannot be used. No file is watched then. */
@@ -250,8 +250,12 @@ function openUsers(config: AgentConfig, options: SecurityOptions): Promise<Reloa
     ...options,
     name: "kafka_users",
     paths: [path],
-    load: ([bytes = Buffer.alloc(0)]) =>
-      Users.parse(decodeText(bytes, name, "CONFIGURATION"), name),
+    load: ([bytes = Buffer.alloc(0)]) => {
+      const users = Users.parse(decodeText(bytes, name, "CONFIGURATION"), name);
+      const reason = `${name} has no user, so no password is accepted: add lines with proglog kafka-user`;
+      if (users.isEmpty) options.observer.log("warn", "kafka.users-emptied", { reason });
+      return users;
+    },
   });
 }
 

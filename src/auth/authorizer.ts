@@ -171,8 +171,13 @@ export class Authorizer {
 
   /** A client that has authenticated by a password on this connection. */
   callerNamed(socket: Duplex, subject: string): AuthorizedCaller {
-    const identity: Identity = { kind: "client", subject };
-    return new AuthorizedCaller(identity, addressOf(socket), this.#options.policy);
+    return this.callerAt(subject, addressOf(socket));
+  }
+
+  /** A client by its `AuthorizedCaller.subject`, which another server has verified. */
+  callerAt(subject: string, peer: string): AuthorizedCaller {
+    const identity: Identity = { kind: "client", subject: subject.replace(/^CN=/, "") };
+    return new AuthorizedCaller(identity, peer, this.#options.policy);
   }
 
   /**

@@ -17,8 +17,7 @@ export interface PolicyLine {
 /**
  * Reads the lines of a policy and checks each against the model. Casbin accepts incomplete lines
  * and skips lines that it does not understand, and a line that denies must not be lost that way.
- * Rejects with `CONFIGURATION` for the first line that cannot be used, and for a policy without any
- * line.
+ * Rejects with `CONFIGURATION` for the first line that cannot be used.
  */
 export async function parseLines(text: string, model: PolicyModel): Promise<PolicyLine[]> {
   if (text.includes("\ufffd")) throw invalid("the policy is not UTF-8");
@@ -58,7 +57,6 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
     }
     lines.push({ ...place, section, fields });
   }
-  if (lines.length === 0) throw invalid("the policy has no line");
   checkStars(lines, model);
   return lines;
 }

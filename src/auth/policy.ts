@@ -56,6 +56,19 @@ export interface Policy {
 /** Means every log in the lines of a policy, as in the book's `p, root, *, produce`. */
 export const ANY_LOG = "*";
 
+/** Without lines, Casbin would evaluate the matcher with empty fields, and some models would allow everything. */
+const DENY_ALL: Policy = {
+  isAllowOnly: true,
+  matchesObjectByPattern: false,
+  namesMonitor: false,
+  allows: () => false,
+  allowsSomewhere: () => false,
+  allowsByName: () => false,
+  deniesObject: () => false,
+  decided: [],
+  unmatchedLines: () => Promise.resolve([]),
+};
+
 /**
  * The names of a log in requests to the policy. The book's model compares names with `==`, and its
  * policy names `*`, so both the log and `*` are tried. That is not done if lines can deny: a line
@@ -95,6 +108,13 @@ async function makePolicy(
   previous: Policy | undefined,
 ): Promise<Policy> {
   const lines = await parseLines(policyText, model);
+  // Removing the last line must take effect. An empty file is more likely one that was truncated.
+  if (lines.length === 0 && (previous === undefined || policyText.trim() === "")) {
+    const remedy =
+      previous === undefined ? "" : ": to deny everything, leave a comment in the file";
+    throw invalid(`the policy has no line${remedy}`);
+  }
+  if (lines.length === 0) return DENY_ALL;
   const enforcer = await PolicyEnforcer.load(model, lines);
   if (model.order === "subject") checkSubjectOrder(model);
   await tryLines(enforcer, model, lines);

@@ -77,7 +77,6 @@ describe("users with passwords", async () => {
   test("a line that cannot be used is named, and its keys are not shown", () => {
     const weak = alice.replaceAll(`$${limits.scramIterations}:`, "$4095:");
     const cases: readonly [string, RegExp][] = [
-      ["", /^users\.txt has no user: /],
       [`${text}${alice}`, /^users\.txt: line 5 has the user alice again/],
       [`${text}${alice.slice(0, -9)}`, /^users\.txt: line 5 /],
       [`${bob}\n${alice.slice(0, -9)}`, /^users\.txt: line 2 is incomplete .* proglog kafka-user$/],

@@ -103,13 +103,11 @@ export class Users {
       }
       users.set(name, { name, line, keys: { "SCRAM-SHA-256": first, "SCRAM-SHA-512": second } });
     }
-    if (users.size === 0) {
-      throw new ProglogError(
-        "CONFIGURATION",
-        `${file} has no user: add lines with proglog kafka-user`,
-      );
-    }
     return new Users(users, text);
+  }
+
+  get isEmpty(): boolean {
+    return this.#all.length === 0;
   }
 
   find(name: string): User | undefined {
@@ -124,11 +122,11 @@ export class Users {
     const bytes = (purpose: string): Buffer =>
       createHmac("sha512", this.#secret).update(`${purpose} ${mechanism} ${name}`).digest();
     // Users may have different iterations.
-    const model = this.#all[bytes("model").readUInt32BE() % this.#all.length] as User;
-    const { salt, iterations } = model.keys[mechanism];
+    const model = this.#all[bytes("model").readUInt32BE() % this.#all.length];
+    const { salt, iterations = limits.scramIterations } = model?.keys[mechanism] ?? {};
     const length = HASH_BYTES[mechanism];
     return {
-      salt: bytes("salt").subarray(0, salt.length),
+      salt: bytes("salt").subarray(0, salt?.length ?? SALT_BYTES),
       iterations,
       storedKey: bytes("stored").subarray(0, length),
       serverKey: bytes("server").subarray(0, length),

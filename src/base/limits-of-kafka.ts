@@ -49,12 +49,27 @@ export const kafkaLoginFailedMs = 100;
 export const groupMembersMax = 2_000;
 /** One entry about a group: all members with their subscriptions and assignments, or offsets. */
 export const groupEntryBytesMax: number = 1 * MiB - 4 * KiB;
-/** The table of groups, which a new leader reads in one turn. Entries in flight can exceed it. */
-export const groupTableBytesMax: number = 4 * MiB;
-/** The size from which the table takes no offsets of further partitions. The rest is for members. */
-export const groupOffsetsBytesMax: number = 3 * MiB;
-/** Members of all groups in the memory of the leader. A rebalance is not in the table yet. */
-export const groupsHeldBytesMax: number = 64 * MiB;
+/** The table of groups, which a new leader reads before it coordinates. All subjects share it. */
+export const groupTableBytesMax: number = 12 * MiB;
+/**
+ * The share of a subject, as a part of the room that is still free. A subject alone gets 3 MiB for
+ * offsets, 4 MiB with members, and 6 MiB with their assignments.
+ */
+export const groupSharesOfFree: Readonly<Record<"offsets" | "members" | "assignments", number>> = {
+  offsets: 1 / 3,
+  members: 1 / 2,
+  assignments: 1,
+};
+/**
+ * Members of all groups in the memory of the leader. A rebalance is not in the table yet. A subject gets
+ * as much as is still free, so half of it alone.
+ */
+export const groupsHeldBytesMax: number = 128 * MiB;
+/** Groups without members and offsets are forgotten after this time, as in Kafka, or beyond this size. */
+export const groupUnusedMs: number = 10 * 60 * 1000;
+export const groupsUnusedBytesMax: number = 512 * KiB;
+/** The change of the groups' size after which the usage of the shares is computed again. */
+export const groupUsageStepBytes: number = 16 * KiB;
 /** The session timeout that a member may ask for; Kafka's range. */
 export const groupSessionMsMin = 6_000;
 export const groupSessionMsMax: number = 30 * 60 * 1000;

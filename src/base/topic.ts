@@ -92,7 +92,7 @@ export function unknownTopic(topic: string, names: Iterable<string> = []): Progl
   const known: string[] = [];
   for (const name of names) if (known.push(name) > COMPARED_MAX) break;
   const similar = known.length > COMPARED_MAX ? undefined : nearest(topic, known);
-  const hint = similar === undefined ? "" : `; did you mean "${similar}"?`;
+  const hint = similar === undefined ? "" : hintAt(similar);
   return new ProglogError(
     "UNKNOWN_LOG",
     `there is no topic "${topic.slice(0, topicNameCharsMax)}"${hint}`,
@@ -101,6 +101,17 @@ export function unknownTopic(topic: string, names: Iterable<string> = []): Progl
       notAppended: true,
     },
   );
+}
+
+/** An error of `unknownTopic` without the similar name. */
+export function withoutHint({ code, message, details, notAppended }: ProglogError): ProglogError {
+  const { similar = "", ...rest } = details;
+  const text = message.replace(hintAt(similar), "");
+  return new ProglogError(code, text, { details: rest, notAppended });
+}
+
+function hintAt(similar: string): string {
+  return `; did you mean "${similar}"?`;
 }
 
 export function unknownPartition(

@@ -3,6 +3,8 @@ import { Deadlines } from "./deadlines.ts";
 import type { RequestId, Sender } from "./event.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import { type Member, Members, type Parked } from "./members.ts";
+import type { GroupQuota } from "./quota.ts";
+import type { GroupTable } from "./table.ts";
 import type { OffsetChange } from "./stored.ts";
 
 /** `preparing` waits for JoinGroup of all members, `completing` for the leader's SyncGroup. */
@@ -14,10 +16,8 @@ export interface GroupHost {
   readonly initialDelayMs: number;
   /** A higher token than all earlier ones, also of other groups and before a change of the leader. */
   nextToken(): number;
-  /** Whether the server has memory for this many more bytes about members. */
-  admits(bytes: number): boolean;
-  /** Whether the replicated table has room for these offsets. */
-  hasRoomFor(groupId: string, changes: readonly OffsetChange[]): boolean;
+  readonly table: GroupTable;
+  readonly quota: GroupQuota;
 }
 
 /** An id that a client got, but has not joined with yet (KIP-394). */
@@ -50,6 +50,7 @@ export type Purpose =
   | { readonly kind: "assignment"; readonly assignments: ReadonlyMap<string, Uint8Array> }
   | { readonly kind: "replacements"; readonly replacements: readonly Replacement[] }
   | { readonly kind: "emptied" }
+  | { readonly kind: "owner" }
   | { readonly kind: "offsets"; readonly waiting: readonly WaitingOffsets[] }
   | { readonly kind: "deletion"; readonly request: RequestId };
 
@@ -57,6 +58,10 @@ export type Purpose =
 export class GroupContext {
   readonly id: string;
   readonly host: GroupHost;
+  /** The subject in whose share the group is; empty if it is not known. */
+  owner = "";
+  /** The subject of the present request; empty for other events, and without identities of clients. */
+  subject = "";
   /** Whether requests find the group. */
   isKnown = false;
   state: GroupState = "empty";
@@ -73,6 +78,14 @@ export class GroupContext {
   /** The token of the entry with the assignments of this generation, until it is committed. */
   assigning: number | undefined;
   readonly appends: Map<number, Purpose> = new Map();
+  /** The bytes by which `waiting` and each entry of `appends` enlarge the table, and their sum. */
+  readonly reserved: { waiting: number; byToken: Map<number, number>; bytes: number } = {
+    waiting: 0,
+    byToken: new Map(),
+    bytes: 0,
+  };
+  /** The topics of offsets that enlarge the table, until all are committed. */
+  comingTopicIds: readonly number[] = [];
   /** Offsets that wait for the entry before them. */
   readonly waiting: {
     changes: Map<string, OffsetChange>;
@@ -95,8 +108,23 @@ export class GroupContext {
     this.actions.push({ kind: "reply", request, body });
   }
 
+  /** Counts bytes by which the next entry enlarges the table, until its outcome is known. */
+  reserve(bytes: number): void {
+    this.reserved.waiting += bytes;
+    this.reserved.bytes += bytes;
+  }
+
+  /** The outcome of an entry is known. */
+  endReservation(token: number): void {
+    const { reserved } = this;
+    reserved.bytes -= reserved.byToken.get(token) ?? 0;
+    if (reserved.byToken.delete(token) && reserved.bytes === 0) this.comingTopicIds = [];
+  }
+
   append(payload: Uint8Array, purpose: Purpose): number {
     const token = this.host.nextToken();
+    if (this.reserved.waiting > 0) this.reserved.byToken.set(token, this.reserved.waiting);
+    this.reserved.waiting = 0;
     this.appends.set(token, purpose);
     this.actions.push({ kind: "append", token, payload });
     return token;

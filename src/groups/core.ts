@@ -9,6 +9,7 @@ import { GROUP_ERROR } from "./error-codes.ts";
 import type { DeleteEvent, GroupEvent, GroupRequest, RequestId } from "./event.ts";
 import { endReplacements, join } from "./join.ts";
 import { commit, deleteOffsets, endOffsets, flushOffsets, refuse } from "./offsets.ts";
+import { claim, type GroupUse, storeOwner, useOf } from "./owner.ts";
 import { refusalOf, refuseParked } from "./replies.ts";
 import type { StoredGroup } from "./stored.ts";
 import { endAssignment, heartbeat, sync } from "./sync.ts";
@@ -25,17 +26,38 @@ export class GroupCore {
 
   constructor(groupId: string, host: GroupHost) {
     this.#group = new GroupContext(groupId, host);
+    this.#group.owner = host.table.owner(groupId);
   }
 
   get id(): string {
     return this.#group.id;
   }
 
+  get owner(): string {
+    return this.#group.owner;
+  }
+
+  get use(): GroupUse {
+    return useOf(this.#group);
+  }
+
+  /** The bytes by which its entries in flight enlarge the table. */
+  get reservedBytes(): number {
+    return this.#group.reserved.bytes;
+  }
+
   /** The approximate memory for the group, as long as it has members or requests. */
   get bytes(): number {
     if (this.isIdle) return 0;
-    const { id, members, pending } = this.#group;
-    return GROUP_BYTES + id.length + members.bytes + pending.size * PENDING_BYTES;
+    const { id, protocolType, members, pending } = this.#group;
+    return (
+      GROUP_BYTES +
+      id.length +
+      protocolType.length +
+      members.bytes +
+      members.topicsBytes +
+      pending.size * PENDING_BYTES
+    );
   }
 
   /** Whether the replicated table says everything that this object knows. */
@@ -50,11 +72,16 @@ export class GroupCore {
     return this.#group.isKnown ? describe(this.#group) : undefined;
   }
 
-  handle(event: GroupEvent, nowMs: number): GroupAction[] {
+  /** `subject`: the client of a request, if clients have identities. */
+  handle(event: GroupEvent, nowMs: number, subject = ""): GroupAction[] {
     const group = this.#group;
     group.nowMs = nowMs;
+    group.subject = subject;
+    if ("request" in event) claim(group, event);
     if (nowMs >= this.#wakeAtMs) this.#wakeAtMs = Infinity;
     this.#dispatch(event);
+    // Only requests store it, so that a log that refuses entries is not asked without a pause.
+    if ("request" in event) storeOwner(group);
     const nextAtMs = group.deadlines.firstAtMs;
     // A later deadline is announced when the earlier one has passed: not after each heartbeat.
     if (nextAtMs < this.#wakeAtMs) {
@@ -126,7 +153,10 @@ export class GroupCore {
     const purpose = group.appends.get(token);
     assert(purpose !== undefined, "each append has one outcome");
     group.appends.delete(token);
+    group.endReservation(token);
     switch (purpose.kind) {
+      case "owner":
+        break;
       case "assignment":
         endAssignment(group, token, purpose.assignments, isCommitted);
         break;

@@ -12,7 +12,11 @@ import type { OffsetChange, StoredGroup, StoredMember } from "./stored.ts";
  *     2 offsets  changes u32, then for each: topic id u64 · partition u32 · leader epoch i32 ·
  *                offset u64 · metadata text, or null to remove the offset
  *     3 deleted  nothing
+ *
+ * The owner of a group is stored like an offset of the topic `OWNER_TOPIC_ID`, with its name as the
+ * metadata. A coordinator of 0.2.0 takes that for a deleted topic, so it can read entries and tables.
  */
+export const OWNER_TOPIC_ID: number = Number.MAX_SAFE_INTEGER;
 const VERSION = 1;
 const KIND = { group: 1, offsets: 2, deleted: 3 } as const;
 
@@ -22,6 +26,7 @@ export type GroupEntry =
       readonly groupId: string;
       /** See `decodeGroup`. */
       readonly group: Uint8Array;
+      readonly hasMembers: boolean;
     }
   | {
       readonly kind: "offsets";
@@ -53,6 +58,17 @@ export function encodeOffsetsEntry(
   return writer.finish();
 }
 
+export function encodeOwnerEntry(groupId: string, owner: string): Uint8Array {
+  const change = {
+    topicId: OWNER_TOPIC_ID,
+    partition: 0,
+    leaderEpoch: -1,
+    offset: 0,
+    metadata: owner,
+  };
+  return encodeOffsetsEntry(groupId, [change], 1);
+}
+
 export function encodeDeletedEntry(groupId: string): Uint8Array {
   return begin(KIND.deleted, groupId).finish();
 }
@@ -66,8 +82,7 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
   switch (kind) {
     case KIND.group: {
       const group = reader.rest();
-      decodeGroup(group);
-      return { kind: "group", groupId, group };
+      return { kind: "group", groupId, group, hasMembers: decodeGroup(group).members.length > 0 };
     }
     case KIND.offsets: {
       const changes = list(reader, readChange);

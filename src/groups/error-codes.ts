@@ -13,6 +13,7 @@ export const GROUP_ERROR = {
   invalidSessionTimeout: 26,
   rebalanceInProgress: 27,
   invalidCommitSize: 28,
+  groupDenied: 30,
   invalidRequest: 42,
   groupNotEmpty: 68,
   groupNotFound: 69,

@@ -6,6 +6,8 @@ import { Deadlines } from "./deadlines.ts";
 import type { GroupDescription } from "./description.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { GroupEvent, GroupRequest } from "./event.ts";
+import type { GroupUse } from "./owner.ts";
+import { GroupQuota, type GroupsUsage } from "./quota.ts";
 import { refusalOf } from "./replies.ts";
 import type { GroupTable } from "./table.ts";
 
@@ -33,25 +35,16 @@ export type ListedGroup = Pick<GroupDescription, "groupId" | "protocolType" | "g
  * the replicated table alone, so that they cost nothing here.
  */
 export class Groups {
-  readonly #host: GroupHost;
+  readonly #initialDelayMs: number;
   readonly #cores = new Map<string, GroupCore>();
   readonly #deadlines = new Deadlines<GroupCore>();
   /** The group of each entry whose outcome is not known. */
   readonly #appends = new Map<number, GroupCore>();
-  #standing: "follower" | "loading" | GroupTable = "follower";
+  #standing: "follower" | "loading" | GroupHost = "follower";
   #lastToken = 0;
-  #heldBytes = 0;
 
   constructor({ initialDelayMs = limits.groupInitialDelayMs }: GroupsOptions = {}) {
-    this.#host = {
-      initialDelayMs,
-      nextToken: () => ++this.#lastToken,
-      admits: (bytes) => this.#admits(bytes),
-      hasRoomFor: (groupId, changes) => {
-        const table = this.#standing;
-        return typeof table === "string" || table.hasRoomFor(groupId, changes);
-      },
-    };
+    this.#initialDelayMs = initialDelayMs;
   }
 
   /** When `tick` must be called; Infinity if there is no deadline. */
@@ -66,7 +59,17 @@ export class Groups {
 
   /** The approximate memory for members. */
   get heldBytes(): number {
-    return this.#heldBytes;
+    return this.#host?.quota.held.total ?? 0;
+  }
+
+  /** Undefined if this server does not lead. Looks at all subjects. */
+  get usage(): GroupsUsage | undefined {
+    return this.#host?.quota.usage;
+  }
+
+  /** Undefined until this server leads and has the table. */
+  get #host(): GroupHost | undefined {
+    return typeof this.#standing === "string" ? undefined : this.#standing;
   }
 
   /**
@@ -84,11 +87,17 @@ export class Groups {
    */
   elected(table: GroupTable, nowMs: number): void {
     assert(typeof this.#standing === "string", "a leader is deposed before it is elected again");
-    this.#standing = table;
+    const host: GroupHost = {
+      initialDelayMs: this.#initialDelayMs,
+      nextToken: () => ++this.#lastToken,
+      table,
+      quota: new GroupQuota(table),
+    };
+    this.#standing = host;
     for (const groupId of table.groupIds) {
       const group = table.group(groupId);
       if (group === undefined || group.members.length === 0) continue;
-      const core = new GroupCore(groupId, this.#host);
+      const core = new GroupCore(groupId, host);
       this.#cores.set(groupId, core);
       this.#handle(core, { kind: "elected", group }, nowMs);
     }
@@ -102,17 +111,19 @@ export class Groups {
     this.#cores.clear();
     this.#deadlines.clear();
     this.#appends.clear();
-    this.#heldBytes = 0;
     return actions;
   }
 
-  /** Handles a request of a client. It gets exactly one reply, now or later. */
-  handle(groupId: string, request: GroupRequest, nowMs: number): GroupsAction[] {
+  /**
+   * Handles a request of a client. It gets exactly one reply, now or later. `subject` is the client,
+   * if clients have identities; the driver has checked its permission by `useOf`.
+   */
+  handle(groupId: string, request: GroupRequest, nowMs: number, subject = ""): GroupsAction[] {
     const errorCode = this.#refusalOf(groupId, request);
     if (errorCode !== undefined) {
       return [{ kind: "reply", request: request.request, body: refusalOf(request, errorCode) }];
     }
-    return this.#handle(this.#coreOf(groupId, nowMs), request, nowMs);
+    return this.#handle(this.#coreOf(groupId, nowMs), request, nowMs, subject);
   }
 
   /**
@@ -142,9 +153,20 @@ export class Groups {
     return core === undefined ? this.#stored(groupId)?.describe() : core.describe();
   }
 
+  /** Undefined if the group does not exist, or this server does not lead. */
+  useOf(groupId: string): GroupUse | undefined {
+    return (this.#cores.get(groupId) ?? this.#stored(groupId))?.use;
+  }
+
+  /** Whether a request of this subject could be refused for lack of room in the table. */
+  isShortOfRoom(groupId: string, subject: string): boolean {
+    const owner = this.#cores.get(groupId)?.owner ?? this.#host?.table.owner(groupId);
+    return this.#host?.quota.admits({ owner: owner || subject, subject }, "offsets", 1) === false;
+  }
+
   /** All groups, for ListGroups; none if this server does not lead. */
   *list(): Generator<ListedGroup, void> {
-    const stored = typeof this.#standing === "string" ? [] : this.#standing.groupIds;
+    const stored = this.#host?.table.groupIds ?? [];
     for (const groupId of new Set([...this.#cores.keys(), ...stored])) {
       const core = this.#cores.get(groupId);
       const group = core === undefined ? this.#listed(groupId) : core.describe();
@@ -156,8 +178,7 @@ export class Groups {
 
   /** Groups without a coordinator have no members. */
   #listed(groupId: string): ListedGroup | undefined {
-    if (typeof this.#standing === "string") return undefined;
-    const protocolType = this.#standing.protocolType(groupId);
+    const protocolType = this.#host?.table.protocolType(groupId);
     return protocolType === undefined ? undefined : { groupId, protocolType, groupState: "Empty" };
   }
 
@@ -176,26 +197,28 @@ export class Groups {
   #coreOf(groupId: string, nowMs: number): GroupCore {
     const known = this.#cores.get(groupId);
     if (known !== undefined) return known;
-    const core = this.#stored(groupId, nowMs) ?? new GroupCore(groupId, this.#host);
+    const host = this.#host;
+    assert(host !== undefined, "only a leader has groups");
+    const core = this.#stored(groupId, nowMs) ?? new GroupCore(groupId, host);
     this.#cores.set(groupId, core);
     return core;
   }
 
   /** A new object for a group in the table. */
   #stored(groupId: string, nowMs = 0): GroupCore | undefined {
-    if (typeof this.#standing === "string") return undefined;
-    const group = this.#standing.group(groupId);
-    if (group === undefined) return undefined;
-    const core = new GroupCore(groupId, this.#host);
+    const host = this.#host;
+    const group = host?.table.group(groupId);
+    if (host === undefined || group === undefined) return undefined;
+    const core = new GroupCore(groupId, host);
     core.handle({ kind: "elected", group }, nowMs);
     return core;
   }
 
   /** Passes an event to a group, and keeps its deadline and its entries. */
-  #handle(core: GroupCore, event: GroupEvent, nowMs: number): GroupsAction[] {
-    const bytesBefore = core.bytes;
+  #handle(core: GroupCore, event: GroupEvent, nowMs: number, subject = ""): GroupsAction[] {
+    const { owner, bytes, reservedBytes } = core;
     const actions: GroupsAction[] = [];
-    for (const action of core.handle(event, nowMs)) {
+    for (const action of core.handle(event, nowMs, subject)) {
       if (action.kind === "wakeAt") {
         this.#deadlines.set(core, action.atMs);
         continue;
@@ -203,7 +226,11 @@ export class Groups {
       if (action.kind === "append") this.#appends.set(action.token, core);
       actions.push(action);
     }
-    this.#heldBytes += core.bytes - bytesBefore;
+    const quota = this.#host?.quota;
+    quota?.held.add(owner, -bytes);
+    quota?.held.add(core.owner, core.bytes);
+    quota?.reserved.add(owner, -reservedBytes);
+    quota?.reserved.add(core.owner, core.reservedBytes);
     if (core.isIdle) this.#forget(core);
     return actions;
   }
@@ -211,14 +238,5 @@ export class Groups {
   #forget(core: GroupCore): void {
     this.#cores.delete(core.id);
     this.#deadlines.delete(core);
-  }
-
-  #admits(bytes: number): boolean {
-    const table = this.#standing;
-    const storedBytes = typeof table === "string" ? 0 : table.bytes;
-    return (
-      this.#heldBytes + bytes <= limits.groupsHeldBytesMax &&
-      storedBytes + bytes <= limits.groupTableBytesMax
-    );
   }
 }

@@ -14,6 +14,7 @@
  * - `GroupCore` is the coordinator of one group, with the events of `event.ts` and the actions of
  *   `action.ts`. `join`, `rebalance`, `sync`, `departure` and `offsets` are its rules; they share a
  *   `GroupContext`.
+ * - `owner` says which subject a group belongs to, and `quota` how much the groups of a subject may grow.
  * - `Groups` owns the cores of a server. Drivers use only this class.
  * - `GroupTable` is what is stored of the groups: the result of the last rebalance, and committed
  *   offsets. The driver stores its entries, and a new leader reads them (`src/kafka/group-log.ts`).
@@ -57,7 +58,7 @@
  * assignment. If the leader changes before that, the new process is refused with 82, and must be started
  * again.
  *
- * Not handled here: permissions, names of topics, and the expiry of offsets, which are kept until they
+ * Not handled here: permissions (`useOf` has the facts for them), ids of topics, and the expiry of offsets, which are kept until they
  * are deleted.
  */
 export type * from "./action.ts";
@@ -67,5 +68,9 @@ export type { GroupDescription } from "./description.ts";
 export { GROUP_ERROR } from "./error-codes.ts";
 export type * from "./event.ts";
 export { Groups, type GroupsAction, type GroupsOptions, type ListedGroup } from "./groups.ts";
+export type { GroupUse } from "./owner.ts";
+export type { GroupsUsage } from "./quota.ts";
+export { refusalOf } from "./replies.ts";
 export type * from "./stored.ts";
+export { CONSUMER, topicsOf } from "./subscription.ts";
 export { type AppliedEntry, GroupTable, type PartitionOffset } from "./table.ts";

@@ -45,14 +45,16 @@ function refusalOfJoin(group: GroupContext, event: JoinEvent): number | undefine
 }
 
 /** Whether the group or the server has no room for a new member, or for the member's new bytes. */
-function isFull({ members, pending, host }: GroupContext, event: JoinEvent): boolean {
+function isFull(group: GroupContext, event: JoinEvent): boolean {
+  const { members, pending, host } = group;
   const { memberId, instanceId } = event;
   const knownId = memberId === "" && instanceId !== null ? members.idOf(instanceId) : memberId;
   const known = members.get(knownId ?? "");
   const isNew = known === undefined && !pending.has(memberId);
   if (isNew && members.size + pending.size >= limits.groupMembersMax) return true;
   const bytes = memberBytes(event) - (known === undefined ? 0 : memberBytes(known));
-  return bytes > 0 && (members.bytes + bytes > limits.groupEntryBytesMax || !host.admits(bytes));
+  if (bytes > 0 && members.bytes + bytes > limits.groupEntryBytesMax) return true;
+  return !host.quota.admits(group, "members", bytes);
 }
 
 function joinWithoutId(group: GroupContext, event: JoinEvent): void {

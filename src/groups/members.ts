@@ -1,5 +1,6 @@
 import type { GroupProtocol, StoredMember } from "./stored.ts";
 import type { RequestId } from "./event.ts";
+import { topicsOf } from "./subscription.ts";
 
 /** A request that waits for the other members, or for the log. */
 export type Parked =
@@ -23,6 +24,8 @@ export interface Member extends StoredMember {
 
 /** The memory of a member apart from its texts and bytes. */
 const MEMBER_BYTES = 256;
+/** The same for a subscribed topic. */
+const TOPIC_BYTES = 64;
 
 /**
  * The members in the order of joining, with the counts that decide a rebalance, so that a request of
@@ -33,6 +36,10 @@ export class Members {
   readonly #idByInstance = new Map<string, string>();
   /** The number of members that support each protocol. */
   readonly #supporters = new Map<string, number>();
+  /** The number of members that subscribe to each topic. */
+  readonly #subscribers = new Map<string, number>();
+  #topics: readonly string[] | undefined;
+  #topicsBytes = 0;
   #joining = 0;
   #bytes = 0;
 
@@ -43,6 +50,16 @@ export class Members {
   /** The approximate memory for all members, without assignments. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** The topics that any member subscribes to. The same array as long as they stay the same. */
+  get topics(): readonly string[] {
+    return (this.#topics ??= [...this.#subscribers.keys()]);
+  }
+
+  /** The approximate memory for `topics`. */
+  get topicsBytes(): number {
+    return this.#topicsBytes;
   }
 
   /** Members with a parked JoinGroup. */
@@ -73,19 +90,25 @@ export class Members {
   add(member: Member): void {
     this.#byId.set(member.id, member);
     if (member.instanceId !== null) this.#idByInstance.set(member.instanceId, member.id);
+    this.#countTopics(member.protocols, 1);
     this.#count(member, 1);
   }
 
   remove(member: Member): void {
     this.#byId.delete(member.id);
     if (member.instanceId !== null) this.#idByInstance.delete(member.instanceId);
+    this.#countTopics(member.protocols, -1);
     this.#count(member, -1);
   }
 
   update(member: Member, change: (member: Member) => void): void {
+    const { protocols } = member;
     this.#count(member, -1);
     change(member);
     this.#count(member, 1);
+    if (member.protocols === protocols) return;
+    this.#countTopics(member.protocols, 1);
+    this.#countTopics(protocols, -1);
   }
 
   /** Whether all members support one of these protocols. */
@@ -107,6 +130,17 @@ export class Members {
 
   #isShared(protocol: string): boolean {
     return this.#supporters.get(protocol) === this.#byId.size;
+  }
+
+  #countTopics(protocols: readonly GroupProtocol[], sign: 1 | -1): void {
+    for (const topic of topicsOf(protocols)) {
+      const before = this.#subscribers.get(topic) ?? 0;
+      if (before + sign === 0) this.#subscribers.delete(topic);
+      else this.#subscribers.set(topic, before + sign);
+      if (before > 0 && before + sign > 0) continue;
+      this.#topics = undefined;
+      this.#topicsBytes += sign * (TOPIC_BYTES + topic.length);
+    }
   }
 
   #count(member: Member, sign: 1 | -1): void {

@@ -11,7 +11,7 @@ import type {
 import { textBytes } from "./fields.ts";
 import { offsetsReply, subscriptionOf } from "./replies.ts";
 import type { OffsetChange } from "./stored.ts";
-import { subscribesTo } from "./subscription.ts";
+import { CONSUMER, topicsIn } from "./subscription.ts";
 
 /** An encoded change without its text. */
 const CHANGE_BYTES = 24;
@@ -26,10 +26,12 @@ export function commit(group: GroupContext, event: CommitEvent): void {
   });
   const changes = accepted(event.offsets, errorCodes).map(changeOf);
   const waiting: WaitingOffsets = { kind: "commit", request: event.request, errorCodes };
-  if (!group.host.hasRoomFor(group.id, changes) || sizeOf(changes) > limits.groupEntryBytesMax) {
+  const { table, quota } = group.host;
+  const growth = table.growthBy(group.id, changes);
+  if (!quota.admits(group, "offsets", growth) || sizeOf(changes) > limits.groupEntryBytesMax) {
     refuse(group, waiting, GROUP_ERROR.invalidCommitSize);
   } else {
-    store(group, changes, waiting);
+    store(group, changes, waiting, growth);
   }
 }
 
@@ -38,14 +40,13 @@ export function commit(group: GroupContext, event: CommitEvent): void {
  */
 export function deleteOffsets(group: GroupContext, event: DeleteOffsetsEvent): void {
   const { request, partitions } = event;
-  const topics = new Set(partitions.map(({ topic }) => topic));
-  const used = new Set([...topics].filter((topic) => isSubscribed(group, topic)));
+  const subscribed = subscribedIn(group);
   const errorCodes = partitions.map(({ topicId, topic }) => {
     if (topicId === undefined) return GROUP_ERROR.unknownTopicOrPartition;
-    return used.has(topic) ? GROUP_ERROR.subscribedToTopic : GROUP_ERROR.none;
+    return (subscribed?.has(topic) ?? true) ? GROUP_ERROR.subscribedToTopic : GROUP_ERROR.none;
   });
   const changes = accepted(partitions, errorCodes).map(removalOf);
-  store(group, changes, { kind: "deleteOffsets", request, errorCodes });
+  store(group, changes, { kind: "deleteOffsets", request, errorCodes }, 0);
 }
 
 /** Appends the changes that wait. They share an entry, because some clients commit each record. */
@@ -122,6 +123,7 @@ function store(
   group: GroupContext,
   changes: readonly OffsetChange[],
   waiting: WaitingOffsets,
+  growth: number,
 ): void {
   if (changes.length === 0) {
     group.reply(waiting.request, offsetsReply(waiting.kind, waiting.errorCodes));
@@ -130,6 +132,11 @@ function store(
   group.isKnown = true;
   const bytes = sizeOf(changes);
   if (group.waiting.bytes + bytes > limits.groupEntryBytesMax) flushOffsets(group);
+  if (growth > 0) {
+    group.reserve(growth);
+    const topicIds = changes.map(({ topicId }) => topicId);
+    group.comingTopicIds = [...new Set([...group.comingTopicIds, ...topicIds])];
+  }
   for (const change of changes) {
     group.waiting.changes.set(`${change.topicId}/${change.partition}`, change);
   }
@@ -147,9 +154,14 @@ function isAppending({ appends }: GroupContext): boolean {
   return false;
 }
 
-/** Only Kafka's consumers have a subscription that can be read. */
-function isSubscribed(group: GroupContext, topic: string): boolean {
-  return [...group.members].some((member) => {
-    return group.protocolType !== "consumer" || subscribesTo(subscriptionOf(group, member), topic);
-  });
+/** The topics of the present protocol; undefined if a subscription cannot be read, and could mean any. */
+function subscribedIn(group: GroupContext): ReadonlySet<string> | undefined {
+  const subscribed = new Set<string>();
+  for (const member of group.members) {
+    const topics =
+      group.protocolType === CONSUMER ? topicsIn(subscriptionOf(group, member)) : undefined;
+    if (topics === undefined) return undefined;
+    for (const topic of topics) subscribed.add(topic);
+  }
+  return subscribed;
 }

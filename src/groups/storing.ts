@@ -7,7 +7,7 @@ const NOTHING = new Uint8Array(0);
 
 /**
  * Appends the result of a rebalance, with these assignments or the present ones. Returns the token,
- * or undefined if the entry is too large.
+ * or undefined if the entry is too large, for any group or for the share of this one's owner.
  */
 export function storeGroup(
   group: GroupContext,
@@ -20,9 +20,16 @@ export function storeGroup(
     return { ...member, assignment: assignments.get(member.id) ?? NOTHING };
   });
   const stored = { generation, protocolType, protocol, leader, members };
-  const payload = encodeGroupEntry(group.id, stored);
-  if (payload.length > limits.groupEntryBytesMax) return undefined;
+  const { table, quota } = group.host;
+  let payload = encodeGroupEntry(group.id, stored);
+  const growth = table.growthTo(group.id, payload.length);
+  const fits =
+    payload.length <= limits.groupEntryBytesMax && quota.admits(group, "assignments", growth);
+  if (!fits && members.length > 0) return undefined;
+  // The end of the last member must be stored, and only the protocol type can be long then.
+  if (!fits) payload = encodeGroupEntry(group.id, { ...stored, protocolType: "" });
   // The new owner of a partition must find the offsets that were accepted before.
   flushOffsets(group);
+  if (fits) group.reserve(growth);
   return group.append(payload, purpose);
 }

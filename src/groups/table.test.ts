@@ -130,7 +130,7 @@ describe("the table of groups", () => {
     });
     const entry = { payload: encodeOffsetsEntry("a", offsets, 2), appendedAt: 1 };
     table.apply(entry);
-    table.deleteTopic(1);
+    table.deleteTopics(new Set([1]));
     assert.deepEqual(
       [...table.offsets("a")].map(({ topicId }) => topicId),
       [2],

@@ -1,7 +1,8 @@
 import { limits } from "../base/index.ts";
 import type { Entry } from "../base/index.ts";
-import { decodeEntry, decodeGroup, protocolTypeIn } from "./entry-codec.ts";
+import { decodeEntry, decodeGroup, OWNER_TOPIC_ID, protocolTypeIn } from "./entry-codec.ts";
 import { FieldReader, FieldWriter, textBytes } from "./fields.ts";
+import { Shares } from "./shares.ts";
 import { NEW_GROUP } from "./stored.ts";
 import type { GroupPartition, OffsetChange, StoredGroup, StoredOffset } from "./stored.ts";
 
@@ -14,10 +15,18 @@ export type AppliedEntry = Pick<Entry, "payload" | "appendedAt">;
 type OffsetsByPartition = Map<number, StoredOffset>;
 
 interface Row {
+  readonly id: string;
+  /** The subject in whose share the group is; empty if it is not known. */
+  owner: string;
+  /** Its size in `encode()`, without the owner. */
+  bytes: number;
+  hasMembers: boolean;
   /** As in its entry: most replicas never read it. Undefined for a group that has only offsets. */
   group: Uint8Array | undefined;
   /** By topic, so that those of a deleted topic are found at once. */
   readonly offsets: Map<number, OffsetsByPartition>;
+  /** The keys of `offsets`, until they change. */
+  topicIds: readonly number[] | undefined;
   /** The row in `encode()`, until it changes. Encoding a full table at once would take too long. */
   encoded: Uint8Array | undefined;
 }
@@ -28,18 +37,43 @@ const HEAD_BYTES = 8;
 const ROW_HEAD_BYTES = 8;
 /** Without the text. */
 const OFFSET_BYTES = 32;
+/** The bytes that are read in one step: about 10 ms. */
+const STEP_BYTES = 256 * 1024;
+
+const NO_TOPICS: readonly number[] = [];
 
 /**
- * The replicated state of all groups: the result of the last rebalance, and committed offsets. Each
- * server has one. It is a pure function of the log's entries, and of the topics that were deleted.
+ * The replicated state of all groups: the result of the last rebalance, and committed offsets. The
+ * coordinator has one. It follows from the entries, and from the topics that were deleted.
+ *
+ * A group without members and offsets is unused. It belongs to no share, and is forgotten after a time,
+ * or earlier if there are many.
  */
 export class GroupTable {
   #rows = new Map<string, Row>();
   #bytes = 0;
+  #shares = new Shares();
+  /** The number of groups with offsets, by topic. */
+  #topics = new Map<number, number>();
+  /** Unused groups with the time of their last change, oldest first. */
+  #unused = new Map<Row, number>();
+  #unusedBytes = 0;
+  /** The time of the last entry. */
+  #nowMs = 0;
 
   /** The size of `encode()`. */
   get bytes(): number {
     return this.#bytes === 0 ? 0 : HEAD_BYTES + this.#bytes;
+  }
+
+  /** The bytes of the groups that are used, by owner. */
+  get shares(): Omit<Shares, "add"> {
+    return this.#shares;
+  }
+
+  /** The topics for which some group has offsets. */
+  get topicIds(): Iterable<number> {
+    return this.#topics.keys();
   }
 
   /** The ids of all groups. */
@@ -65,14 +99,26 @@ export class GroupTable {
     return row.group === undefined ? NEW_GROUP.protocolType : protocolTypeIn(row.group);
   }
 
+  /** Empty if the group has none: without identities of clients, or if 0.2.0 has stored it. */
+  owner(groupId: string): string {
+    return this.#rows.get(groupId)?.owner ?? "";
+  }
+
+  /** The bytes of a group in the share of its owner. */
+  bytesOf(groupId: string): number {
+    const row = this.#rows.get(groupId);
+    return row === undefined || isUnused(row) ? 0 : row.bytes;
+  }
+
+  /** The topics for which a group has offsets. The same array as long as they stay the same. */
+  topicIdsOf(groupId: string): readonly number[] {
+    const row = this.#rows.get(groupId);
+    return row === undefined ? NO_TOPICS : (row.topicIds ??= [...row.offsets.keys()]);
+  }
+
   /** Removes groups without members and offsets. */
   deleteUnused(): void {
-    for (const [groupId, { group, offsets }] of this.#rows) {
-      if (offsets.size > 0 || (group !== undefined && decodeGroup(group).members.length > 0)) {
-        continue;
-      }
-      this.#delete(groupId);
-    }
+    for (const row of this.#unused.keys()) this.#delete(row);
   }
 
   /** The committed offset of a partition; undefined if there is none. */
@@ -87,19 +133,27 @@ export class GroupTable {
     }
   }
 
-  /** Whether there is room for offsets of further partitions and groups. */
-  get hasRoom(): boolean {
-    return this.#bytes < limits.groupOffsetsBytesMax;
+  /** The bytes by which these changes enlarge the share of the group's owner. */
+  growthBy(groupId: string, changes: readonly OffsetChange[]): number {
+    let bytes = 0;
+    for (const change of changes) {
+      const { metadata } = change;
+      const known = this.offset(groupId, change);
+      if (metadata === null || metadata === known?.metadata) continue;
+      bytes += offsetBytes(metadata) - (known === undefined ? 0 : offsetBytes(known.metadata));
+    }
+    return bytes <= 0 ? 0 : bytes + this.#uncountedBytes(groupId);
   }
 
-  /** Whether the table may grow by these changes. Changes that need no more space always fit. */
-  hasRoomFor(groupId: string, changes: readonly OffsetChange[]): boolean {
-    if (this.hasRoom) return true;
-    return changes.every((change) => {
-      const known = this.offset(groupId, change);
-      if (change.metadata === null) return true;
-      return known !== undefined && textBytes(change.metadata) <= textBytes(known.metadata);
-    });
+  /** The same for an entry of this size with the result of a rebalance. */
+  growthTo(groupId: string, entryBytes: number): number {
+    const bytes = entryBytes - (this.#rows.get(groupId)?.group?.length ?? 0);
+    // The entry also has the id, so it is about as large as a row without offsets.
+    return Math.max(0, this.bytesOf(groupId) === 0 ? entryBytes : bytes - headBytes(groupId));
+  }
+
+  #uncountedBytes(groupId: string): number {
+    return (this.#rows.get(groupId)?.bytes ?? headBytes(groupId)) - this.bytesOf(groupId);
   }
 
   /**
@@ -107,38 +161,41 @@ export class GroupTable {
    */
   apply(entry: AppliedEntry): void {
     const change = decodeEntry(entry.payload);
+    const known = this.#rows.get(change.groupId);
+    this.#nowMs = entry.appendedAt;
     switch (change.kind) {
-      case "group": {
-        const row = this.#rowOf(change.groupId);
-        this.#bytes += change.group.length - (row.group?.length ?? 0);
-        row.group = change.group;
-        row.encoded = undefined;
+      case "group":
+        this.#change(known ?? this.#add(change.groupId), (row) => setGroup(row, change));
         break;
-      }
-      case "offsets": {
-        for (const each of change.changes) {
-          if (each.metadata === null) {
-            this.#forget(change.groupId, each);
-            continue;
+      case "offsets":
+        if (known === undefined && change.changes.every(({ metadata }) => metadata === null)) break;
+        this.#change(known ?? this.#add(change.groupId), (row) => {
+          for (const { topicId, partition, offset, leaderEpoch, metadata } of change.changes) {
+            if (metadata === null) this.#forget(row, topicId, partition);
+            else
+              this.#store(row, topicId, partition, {
+                offset,
+                leaderEpoch,
+                metadata,
+                committedAt: entry.appendedAt,
+              });
           }
-          const { topicId, partition, offset, leaderEpoch, metadata } = each;
-          const stored = { offset, leaderEpoch, metadata, committedAt: entry.appendedAt };
-          this.#store(this.#rowOf(change.groupId), topicId, partition, stored);
-        }
+        });
         break;
-      }
       case "deleted":
-        this.#delete(change.groupId);
+        if (known !== undefined) this.#delete(known);
     }
+    this.#forgetOldest();
   }
 
-  /** Removes the offsets of a topic when its deletion is applied. Looks at all groups. */
-  deleteTopic(topicId: number): void {
+  /** Removes the offsets of deleted topics. Looks at all groups. */
+  deleteTopics(topicIds: ReadonlySet<number>): void {
     for (const row of this.#rows.values()) {
-      for (const offset of row.offsets.get(topicId)?.values() ?? []) {
-        this.#bytes -= offsetBytes(offset);
-      }
-      if (row.offsets.delete(topicId)) row.encoded = undefined;
+      const deleted = this.topicIdsOf(row.id).filter((topicId) => topicIds.has(topicId));
+      if (deleted.length === 0) continue;
+      this.#change(row, () => {
+        for (const topicId of deleted) this.#forgetTopic(row, topicId);
+      });
     }
   }
 
@@ -150,6 +207,8 @@ export class GroupTable {
    *               entry, or no bytes · offsets u32, then these
    *     offset    topic id u64 · partition u32 · leader epoch i32 · offset u64 · committed at u64 ·
    *               metadata text
+   *
+   * The owner is the last offset: see `OWNER_TOPIC_ID`.
    */
   encode(): Uint8Array {
     const writer = new FieldWriter(this.bytes);
@@ -158,7 +217,7 @@ export class GroupTable {
     writer.u32(this.#rows.size);
     for (const groupId of [...this.#rows.keys()].sort(ascending)) {
       const row = this.#rows.get(groupId) as Row;
-      row.encoded ??= encodeRow(groupId, row);
+      row.encoded ??= encodeRow(row);
       writer.raw(row.encoded);
     }
     return writer.finish();
@@ -169,29 +228,44 @@ export class GroupTable {
    * and leaves the table unchanged.
    */
   restore(bytes: Uint8Array): void {
-    const restored = new GroupTable();
-    if (bytes.length > 0) restored.#read(new FieldReader(bytes, "the table of consumer groups"));
-    this.#rows = restored.#rows;
-    this.#bytes = restored.#bytes;
+    const steps = this.restoreInSteps(bytes);
+    while (steps.next().done !== true);
   }
 
-  #read(reader: FieldReader): void {
+  /** The same in steps, between which other work can run. */
+  *restoreInSteps(bytes: Uint8Array): Generator<void, void> {
+    const restored = new GroupTable();
+    if (bytes.length > 0)
+      yield* restored.#read(new FieldReader(bytes, "the table of consumer groups"));
+    this.#rows = restored.#rows;
+    this.#bytes = restored.#bytes;
+    this.#shares = restored.#shares;
+    this.#topics = restored.#topics;
+    this.#unused = restored.#unused;
+    this.#unusedBytes = restored.#unusedBytes;
+  }
+
+  *#read(reader: FieldReader): Generator<void, void> {
     if (reader.u32() !== VERSION) throw reader.malformed("has an unknown version");
     const count = reader.u32();
     if (count === 0) throw reader.malformed("has no groups");
     let last: string | undefined;
-    for (let left = count; left > 0; left--) {
+    for (let left = count, stepAt = 0; left > 0; left--) {
       const rowAt = reader.at;
       const groupId = reader.text();
       if (last !== undefined && ascending(last, groupId) >= 0) throw outOfOrder(reader);
       last = groupId;
       const group = reader.bytes();
-      if (group.length > 0) decodeGroup(group);
-      const row = this.#rowOf(groupId);
-      row.group = group.length > 0 ? group : undefined;
-      this.#bytes += group.length;
-      this.#readOffsets(reader, row);
+      const row = this.#add(groupId);
+      this.#change(row, () => {
+        if (group.length > 0)
+          setGroup(row, { group, hasMembers: decodeGroup(group).members.length > 0 });
+        this.#readOffsets(reader, row);
+      });
       row.encoded = reader.readSince(rowAt);
+      if (reader.at - stepAt < STEP_BYTES) continue;
+      stepAt = reader.at;
+      yield;
     }
     reader.end();
   }
@@ -213,63 +287,130 @@ export class GroupTable {
     }
   }
 
-  #rowOf(groupId: string): Row {
-    let row = this.#rows.get(groupId);
-    if (row === undefined) {
-      row = { group: undefined, offsets: new Map(), encoded: undefined };
-      this.#rows.set(groupId, row);
-      this.#bytes += ROW_HEAD_BYTES + textBytes(groupId);
-    }
+  #add(id: string): Row {
+    const row: Row = {
+      id,
+      owner: "",
+      bytes: headBytes(id),
+      hasMembers: false,
+      group: undefined,
+      offsets: new Map(),
+      topicIds: undefined,
+      encoded: undefined,
+    };
+    this.#rows.set(id, row);
+    this.#count(row, 1);
     return row;
   }
 
-  #store(row: Row, topicId: number, partition: number, stored: StoredOffset): void {
-    const { offsets } = row;
-    row.encoded = undefined;
-    const partitions: OffsetsByPartition = offsets.get(topicId) ?? new Map<number, StoredOffset>();
-    const known = partitions.get(partition);
-    if (known !== undefined) this.#bytes -= offsetBytes(known);
-    // A known offset keeps its place: who lists the offsets in several turns must not meet it again.
-    offsets.set(topicId, partitions);
-    partitions.set(partition, stored);
-    this.#bytes += offsetBytes(stored);
+  #delete(row: Row): void {
+    this.#count(row, -1);
+    for (const topicId of row.offsets.keys()) this.#forgetTopic(row, topicId);
+    this.#rows.delete(row.id);
   }
 
-  #forget(groupId: string, { topicId, partition }: GroupPartition): void {
-    const row = this.#rows.get(groupId);
-    const partitions = row?.offsets.get(topicId);
-    const known = partitions?.get(partition);
-    if (row === undefined || partitions === undefined || known === undefined) return;
-    this.#bytes -= offsetBytes(known);
+  /** Every change of a row is made in here, so that the sums stay right. */
+  #change(row: Row, change: (row: Row) => void): void {
+    this.#count(row, -1);
+    change(row);
     row.encoded = undefined;
-    partitions.delete(partition);
-    if (partitions.size === 0) row.offsets.delete(topicId);
+    this.#count(row, 1);
   }
 
-  #delete(groupId: string): void {
-    const row = this.#rows.get(groupId);
-    if (row === undefined) return;
-    this.#bytes -= ROW_HEAD_BYTES + textBytes(groupId) + (row.group?.length ?? 0);
-    for (const partitions of row.offsets.values()) {
-      for (const offset of partitions.values()) this.#bytes -= offsetBytes(offset);
+  #count(row: Row, sign: 1 | -1): void {
+    const bytes = sign * (row.bytes + (row.owner === "" ? 0 : offsetBytes(row.owner)));
+    this.#bytes += bytes;
+    if (!isUnused(row)) {
+      this.#shares.add(row.owner, sign * row.bytes);
+      return;
     }
-    this.#rows.delete(groupId);
+    this.#unusedBytes += bytes;
+    if (sign === 1) this.#unused.set(row, this.#nowMs);
+    else this.#unused.delete(row);
   }
+
+  #forgetOldest(): void {
+    for (const [row, sinceMs] of this.#unused) {
+      const isOld = this.#nowMs - sinceMs >= limits.groupUnusedMs;
+      if (!isOld && this.#unusedBytes <= limits.groupsUnusedBytesMax) return;
+      this.#delete(row);
+    }
+  }
+
+  #store(row: Row, topicId: number, partition: number, stored: StoredOffset): void {
+    if (topicId === OWNER_TOPIC_ID) {
+      row.owner = stored.metadata;
+      return;
+    }
+    let partitions = row.offsets.get(topicId);
+    if (partitions === undefined) {
+      partitions = new Map();
+      row.offsets.set(topicId, partitions);
+      row.topicIds = undefined;
+      this.#topics.set(topicId, (this.#topics.get(topicId) ?? 0) + 1);
+    }
+    const known = partitions.get(partition);
+    // A known offset keeps its place, so that a listing in several turns does not meet it again.
+    partitions.set(partition, stored);
+    row.bytes +=
+      offsetBytes(stored.metadata) - (known === undefined ? 0 : offsetBytes(known.metadata));
+  }
+
+  #forget(row: Row, topicId: number, partition: number): void {
+    const partitions = row.offsets.get(topicId);
+    const known = partitions?.get(partition);
+    if (partitions === undefined || known === undefined) return;
+    row.bytes -= offsetBytes(known.metadata);
+    partitions.delete(partition);
+    if (partitions.size === 0) this.#forgetTopic(row, topicId);
+  }
+
+  #forgetTopic(row: Row, topicId: number): void {
+    for (const { metadata } of row.offsets.get(topicId)?.values() ?? []) {
+      row.bytes -= offsetBytes(metadata);
+    }
+    row.offsets.delete(topicId);
+    row.topicIds = undefined;
+    const groups = (this.#topics.get(topicId) ?? 0) - 1;
+    if (groups > 0) this.#topics.set(topicId, groups);
+    else this.#topics.delete(topicId);
+  }
+}
+
+function isUnused({ hasMembers, offsets }: Row): boolean {
+  return !hasMembers && offsets.size === 0;
+}
+
+function setGroup(
+  row: Row,
+  { group, hasMembers }: { readonly group: Uint8Array; readonly hasMembers: boolean },
+): void {
+  row.bytes += group.length - (row.group?.length ?? 0);
+  row.group = group;
+  row.hasMembers = hasMembers;
 }
 
 const NO_BYTES = new Uint8Array(0);
 
-function encodeRow(groupId: string, { group, offsets }: Row): Uint8Array {
+function encodeRow({ id, owner, group, offsets }: Row): Uint8Array {
   const writer = new FieldWriter();
-  writer.text(groupId);
+  writer.text(id);
   writer.bytes(group ?? NO_BYTES);
-  let count = 0;
+  let count = owner === "" ? 0 : 1;
   for (const partitions of offsets.values()) count += partitions.size;
   writer.u32(count);
   for (const [topicId, partitions] of sorted(offsets)) {
     for (const [partition, stored] of sorted(partitions)) {
       writeOffset(writer, topicId, partition, stored);
     }
+  }
+  if (owner !== "") {
+    writeOffset(writer, OWNER_TOPIC_ID, 0, {
+      offset: 0,
+      leaderEpoch: -1,
+      metadata: owner,
+      committedAt: 0,
+    });
   }
   return writer.finish();
 }
@@ -288,7 +429,11 @@ function writeOffset(
   writer.text(metadata);
 }
 
-function offsetBytes({ metadata }: StoredOffset): number {
+function headBytes(groupId: string): number {
+  return ROW_HEAD_BYTES + textBytes(groupId);
+}
+
+function offsetBytes(metadata: string): number {
   return OFFSET_BYTES + textBytes(metadata);
 }
 

@@ -1,7 +1,8 @@
-import { DEFAULT_TOPIC } from "../base/index.ts";
+import { DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
 import type { AppendOrigin, Observer } from "../base/index.ts";
-import { NO_TOPIC_ID, permissionOfKafka, TopicAccess, TopicIds } from "../server/index.ts";
+import { NO_TOPIC_ID, permissionOfKafka, TopicIds } from "../server/index.ts";
 import type {
+  CallAccess,
   ClusterCommitLog,
   ClusterControl,
   CommitLog,
@@ -10,7 +11,7 @@ import type {
 } from "../server/index.ts";
 import { brokersOf } from "./brokers.ts";
 import type { Brokers, HostPort } from "./brokers.ts";
-import type { Coordinator } from "./coordinator.ts";
+import type { Coordinator, GroupClient } from "./coordinator.ts";
 import { KAFKA_ERROR } from "./errors.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
 import type { Authentication, Login } from "./login.ts";
@@ -50,6 +51,7 @@ export class KafkaCall {
   /** The client, and how it authenticates. */
   readonly login: Login;
   readonly #api: KafkaApiName;
+  #access: CallAccess | undefined;
   #isLeading: boolean | undefined;
   #topicIds: TopicIds | undefined;
   /** The name that the client gives itself. */
@@ -111,26 +113,31 @@ export class KafkaCall {
     return { subject, deadlineMs: undefined, connection: this.connection.name };
   }
 
-  /** The permission for the topics of this request; undefined if every client has all. */
-  access(api: KafkaApiName = this.#api): TopicAccess | undefined {
-    const { gate } = this.services;
-    const { caller } = this.login;
-    if (gate === undefined || caller === undefined) return undefined;
-    return new TopicAccess(gate, caller, permissionOfKafka(api), `kafka/${api}`);
+  /** The permission of this request, or that of another API; undefined if every client has all. */
+  access(api: KafkaApiName = this.#api): CallAccess | undefined {
+    const open = (): CallAccess | undefined =>
+      this.services.gate?.accessOf(this.login.caller, permissionOfKafka(api), `kafka/${api}`);
+    return api === this.#api ? (this.#access ??= open()) : open();
   }
 
-  /** Whether the client may use some topic in the way that this request needs. */
+  /** Whether the client may use some topic or group in the way that this request needs. Logs a denial. */
   get isAllowedSomewhere(): boolean {
-    const { gate } = this.services;
-    if (gate === undefined) return true;
-    const permission = permissionOfKafka(this.#api);
-    return (
-      gate.refusalWithoutTopic(this.login.caller, permission, `kafka/${this.#api}`) === undefined
-    );
+    return this.access()?.refusalAtStart() === undefined;
+  }
+
+  /** The client, as the coordinator has to know it. */
+  get client(): GroupClient {
+    return { subject: this.login.caller?.subject ?? "", access: this.access() };
+  }
+
+  /** The error as this client may see it. */
+  shown(caught: unknown): ProglogError {
+    const error = ProglogError.from(caught);
+    return this.access()?.shown(error) ?? error;
   }
 
   /** A partition that this server leads, or the error code for the client. */
-  partition(topic: string, index: number, access: TopicAccess | undefined): CommitLog | number {
+  partition(topic: string, index: number, access: CallAccess | undefined): CommitLog | number {
     if (access !== undefined && !isAllowed(access, topic)) return KAFKA_ERROR.topicDenied;
     const log = this.known(topic, index);
     if (log === undefined) return KAFKA_ERROR.unknownTopicOrPartition;
@@ -162,13 +169,8 @@ export class KafkaCall {
 }
 
 /** Also logs a denial. */
-export function isAllowed(access: TopicAccess, topic: string): boolean {
-  try {
-    access.check(topic);
-    return true;
-  } catch {
-    return false;
-  }
+export function isAllowed(access: CallAccess, topic: string): boolean {
+  return access.refusal(topic) === undefined;
 }
 
 /** The error code for the epoch that a client knows of a partition; −1 if it knows none. */

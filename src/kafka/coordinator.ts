@@ -1,16 +1,17 @@
-import { GROUPS_TOPIC, limits, ProglogError } from "../base/index.ts";
+import { DEFAULT_TOPIC, GROUPS_TOPIC, limits, ProglogError, TableUsage } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
-import { Groups } from "../groups/index.ts";
+import { CONSUMER, GROUP_ERROR, Groups, refusalOf, topicsOf } from "../groups/index.ts";
 import type {
   GroupDescription,
   GroupReply,
   GroupRequest,
   GroupsAction,
   GroupTable,
+  JoinReply,
   ListedGroup,
 } from "../groups/index.ts";
-import type { ClusterCommitLog, ClusterControl } from "../server/index.ts";
-import { GroupLog } from "./group-log.ts";
+import type { CallAccess, ClusterCommitLog, ClusterControl, GroupClaims } from "../server/index.ts";
+import { DEFAULT_TOPIC_ID, GroupLog } from "./group-log.ts";
 
 export interface CoordinatorOptions {
   readonly log: ClusterCommitLog;
@@ -24,6 +25,16 @@ export interface CoordinatorOptions {
   readonly clock: Clock;
   readonly observer: Observer;
 }
+
+/** The sender of a request about a group. */
+export interface GroupClient {
+  /** Empty if clients have no identities. */
+  readonly subject: string;
+  /** Undefined if every client has all permissions. */
+  readonly access: CallAccess | undefined;
+}
+
+const REMEDY = "Delete consumer groups that are not used any more, with proglog group delete.";
 
 /** A request without its number. */
 type Unnumbered<Request> = Request extends unknown ? Omit<Request, "request"> : never;
@@ -40,6 +51,12 @@ export class Coordinator {
   readonly #replies = new Map<number, (reply: GroupReply) => void>();
   /** Commands of operators that wait for the stored groups. */
   readonly #loading: ((table: GroupTable | undefined) => void)[] = [];
+  readonly #offsetsUsage: TableUsage;
+  readonly #membersUsage: TableUsage;
+  /** The same object for the same ids, because permissions are remembered by it. */
+  readonly #names = new WeakMap<readonly number[], Iterable<string>>();
+  /** The sizes of the table and of the members when their usage was last reported. */
+  #reportedBytes = 0;
   #lastRequest = 0;
   /** The leadership that `#groups` knows; undefined if another server leads. */
   #term: { readonly number: number; readonly over: AbortController; isFull: boolean } | undefined;
@@ -52,6 +69,8 @@ export class Coordinator {
   constructor(options: CoordinatorOptions) {
     this.#options = options;
     this.#groups = new Groups({ initialDelayMs: options.initialDelayMs });
+    this.#offsetsUsage = new TableUsage(options.observer, "group_offsets", REMEDY);
+    this.#membersUsage = new TableUsage(options.observer, "group_members", REMEDY);
     this.#unsubscribe = options.onLeaderChange(() => this.#follow());
     this.#follow();
   }
@@ -69,19 +88,88 @@ export class Coordinator {
     return new Promise((resolve) => this.#loading.push(resolve));
   }
 
-  /** Passes a request to the group. Resolves with its answer, which can wait for other members. */
-  handle<Kind extends GroupRequest["kind"]>(
+  /**
+   * Passes a request to the group, if the client may use the group. Resolves with its answer, which can
+   * wait for other members.
+   */
+  async handle<Kind extends GroupRequest["kind"]>(
     groupId: string,
-    request: Unnumbered<Extract<GroupRequest, { readonly kind: Kind }>>,
+    unnumbered: Unnumbered<Extract<GroupRequest, { readonly kind: Kind }>>,
+    { subject, access }: GroupClient,
   ): Promise<ReplyTo<Kind>> {
+    const request = { ...unnumbered, request: ++this.#lastRequest } as unknown as GroupRequest;
+    if (access === undefined) return this.#pass(groupId, request, subject);
+    const isConsumer = request.kind === "join" && request.protocolType === CONSUMER;
+    const own = isConsumer
+      ? { topics: [topicsOf(request.protocols)], owner: "", isTaken: false }
+      : undefined;
+    await access.prepareFor({
+      topics: [...(own?.topics ?? []), ...(this.#claimsOf(groupId)?.topics ?? [])],
+    });
+    // No other request may change the group between this check and the request.
+    const isDenied = (): boolean =>
+      access.groupRefusal(groupId, this.#claimsOf(groupId), own) !== undefined;
+    const reply = isDenied() ? undefined : await this.#pass<Kind>(groupId, request, subject);
+    // This answer has the subscriptions of members that have joined meanwhile.
+    const isRevoked =
+      reply?.kind === "join" && (reply as JoinReply).members.length > 0 && isDenied();
+    return reply === undefined || isRevoked
+      ? (refusalOf(request, GROUP_ERROR.groupDenied) as ReplyTo<Kind>)
+      : reply;
+  }
+
+  #pass<Kind>(groupId: string, request: GroupRequest, subject: string): Promise<ReplyTo<Kind>> {
     this.#follow();
     return new Promise((resolve) => {
-      const number = ++this.#lastRequest;
-      this.#replies.set(number, resolve as (reply: GroupReply) => void);
-      const numbered = { ...request, request: number } as unknown as GroupRequest;
-      if (numbered.kind === "commit") this.#log?.makeRoom();
-      this.#carryOut(this.#groups.handle(groupId, numbered, this.#nowMs));
+      this.#replies.set(request.request, resolve as (reply: GroupReply) => void);
+      const canGrow = request.kind === "commit" || request.kind === "join";
+      if (canGrow && this.#groups.isShortOfRoom(groupId, subject)) this.updateUsage();
+      this.#carryOut(this.#groups.handle(groupId, request, this.#nowMs, subject));
     });
+  }
+
+  /** Why a client may not read about a group; undefined if it may. Logs a denial. */
+  async refusalToRead(
+    groupId: string,
+    access: CallAccess | undefined,
+  ): Promise<ProglogError | undefined> {
+    await access?.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
+    return access?.groupRefusal(groupId, this.#claimsOf(groupId));
+  }
+
+  /** Whether a list for this client has the group. */
+  isListedFor(groupId: string, access: CallAccess | undefined): boolean {
+    return (
+      access === undefined || access.allowsAllGroups || access.allowsToSee(this.#claimsOf(groupId))
+    );
+  }
+
+  /** What decides about the permission for a group; undefined if there is no such group here. */
+  #claimsOf(groupId: string): GroupClaims | undefined {
+    const use = this.#groups.useOf(groupId);
+    if (use === undefined) return undefined;
+    const { owner, isTaken, subscribed, topicIds } = use;
+    return { owner, isTaken, topics: [subscribed, ...topicIds.map((ids) => this.#namesOf(ids))] };
+  }
+
+  #namesOf(topicIds: readonly number[]): Iterable<string> {
+    const { log } = this.#options;
+    const names = this.#names.get(topicIds) ?? {
+      *[Symbol.iterator]() {
+        for (const id of topicIds) {
+          const name = id === DEFAULT_TOPIC_ID ? DEFAULT_TOPIC : log.topicWithId(id)?.name;
+          if (name !== undefined) yield name;
+        }
+      },
+    };
+    this.#names.set(topicIds, names);
+    return names;
+  }
+
+  /** Updates the metrics of the table, in which deleted topics may have made room. */
+  updateUsage(): void {
+    this.#log?.forgetDeletedTopics();
+    this.#reportUsage();
   }
 
   describe(groupId: string): GroupDescription | undefined {
@@ -129,6 +217,7 @@ export class Coordinator {
       this.#log = opened;
       this.#groups.elected(opened.table, this.#nowMs);
       this.#setTimer();
+      this.#reportUsage();
       this.#endLoading();
     } catch (error) {
       if (this.#term === term) this.#beginAgain(error);
@@ -142,6 +231,7 @@ export class Coordinator {
     this.#term = undefined;
     this.#log = undefined;
     this.#carryOut(this.#groups.deposed(this.#nowMs));
+    this.#reportUsage();
     this.#endLoading();
   }
 
@@ -170,6 +260,8 @@ export class Coordinator {
         void this.#append(action.token, action.payload);
       }
     }
+    const bytes = (this.table?.bytes ?? 0) + this.#groups.heldBytes;
+    if (Math.abs(bytes - this.#reportedBytes) >= limits.groupUsageStepBytes) this.#reportUsage();
     this.#setTimer();
   }
 
@@ -188,21 +280,31 @@ export class Coordinator {
       );
       if (this.#log !== log) return;
       this.#carryOut(this.#groups.appended(token, isCommitted, this.#nowMs));
-      if (!log.table.hasRoom) this.#warnOfFullTable();
       if (log.isTableDue) await log.writeTable();
     } catch (error) {
       if (this.#log === log) this.#beginAgain(error);
     }
   }
 
+  #reportUsage(): void {
+    const { usage, heldBytes } = this.#groups;
+    this.#reportedBytes = (this.table?.bytes ?? 0) + heldBytes;
+    this.#offsetsUsage.report(usage?.offsetsRatio, () => usage?.subject);
+    this.#membersUsage.report(usage?.membersRatio, () => usage?.subject);
+    if (usage !== undefined && usage.offsetsRatio >= 1) this.#warnOfFullTable(usage.subject);
+  }
+
   /** Once for each time that this server leads. */
-  #warnOfFullTable(): void {
+  #warnOfFullTable(subject: string | undefined): void {
     if (this.#term === undefined || this.#term.isFull) return;
     this.#term.isFull = true;
     const reason =
-      "the offsets of consumer groups have reached their limit, and those of further partitions are rejected: " +
+      "the offsets of a client's consumer groups have reached its share, and those of further partitions are rejected: " +
       "delete groups that are not used any more with proglog group delete";
-    this.#options.observer.log("warn", "kafka.groups-full", { reason });
+    this.#options.observer.log("warn", "kafka.groups-full", {
+      reason,
+      subject: subject || undefined,
+    });
   }
 
   #setTimer(): void {

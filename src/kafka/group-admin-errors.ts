@@ -6,9 +6,13 @@ import { GROUP_ERROR } from "../groups/index.ts";
 const COMPARED_MAX = 200;
 const COMPARED_CHARS_MAX = 100;
 
-/** `UNKNOWN_GROUP`, with a similar name if there is one. */
-export function unknownGroup(name: string, names: Iterable<string> = []): ProglogError {
-  const similar = similarTo(name, names);
+/** `UNKNOWN_GROUP`, with a similar name that the client may see, if there is one. */
+export function unknownGroup(
+  name: string,
+  names: Iterable<string> = [],
+  isShown: (name: string) => boolean = () => true,
+): ProglogError {
+  const similar = similarTo(name, names, isShown);
   const hint = similar === undefined ? "" : `; did you mean ${JSON.stringify(similar)}?`;
   return new ProglogError("UNKNOWN_GROUP", `there is no consumer group ${quoted(name)}${hint}`, {
     details: { group: shortened(name), ...(similar !== undefined && { similar }) },
@@ -16,14 +20,18 @@ export function unknownGroup(name: string, names: Iterable<string> = []): Proglo
   });
 }
 
-function similarTo(name: string, names: Iterable<string>): string | undefined {
+function similarTo(
+  name: string,
+  names: Iterable<string>,
+  isShown: (name: string) => boolean,
+): string | undefined {
   if (name.length > COMPARED_CHARS_MAX) return undefined;
   const known: string[] = [];
   for (const each of names) {
     if (known.length === COMPARED_MAX) return undefined;
     if (each !== "" && each.length <= COMPARED_CHARS_MAX) known.push(each);
   }
-  return nearest(name, known);
+  return nearest(name, known.filter(isShown));
 }
 
 /** `hasPort`: the leader has a Kafka port, by which members can leave. */
@@ -55,6 +63,12 @@ export function errorOf(code: number, name: string, hasPort: boolean): ProglogEr
     case GROUP_ERROR.unknownMember:
     case GROUP_ERROR.groupNotEmpty:
       return groupInUse(name, hasPort);
+    case GROUP_ERROR.groupDenied:
+      return new ProglogError(
+        "PERMISSION_DENIED",
+        `the consumer group ${quoted(name)} now reads a topic that the client may not consume`,
+        { notAppended: true },
+      );
     case GROUP_ERROR.groupNotFound:
       return unknownGroup(name);
     case GROUP_ERROR.invalidCommitSize:

@@ -58,7 +58,7 @@ describe("the lag of consumer groups", () => {
       ["readers default", 0],
       ["readers orders", 15],
     ]);
-    table.deleteTopic(TOPIC_ID);
+    table.deleteTopics(new Set([TOPIC_ID]));
     await metrics.update();
     assert.deepEqual([...shown], [["readers default", 0]]);
     state.table = undefined;

@@ -1,13 +1,11 @@
 /** The partitions of consumer groups: where they end, and which member has them. */
 import { DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
 import type { TopicPartition } from "../base/index.ts";
+import { CONSUMER } from "../groups/index.ts";
 import type { GroupDescription, PartitionOffset } from "../groups/index.ts";
 import type { ClusterCommitLog } from "../server/index.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
 import { WireReader } from "./wire.ts";
-
-/** The protocol type of Kafka's consumers. Others have assignments of another format. */
-const CONSUMER = "consumer";
 
 /** A committed offset with the end of its partition. */
 export interface Progress extends TopicPartition {

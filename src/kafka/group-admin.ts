@@ -6,10 +6,16 @@ import {
   unknownPartition,
   unknownTopic,
 } from "../base/index.ts";
-import type { CommittedPartition, GroupTable, ListedGroup } from "../groups/index.ts";
+import type {
+  CommittedPartition,
+  GroupDescription,
+  GroupTable,
+  ListedGroup,
+} from "../groups/index.ts";
 import { offsetsSince } from "../server/index.ts";
-import type { ClusterCommitLog, CommitLog, GroupControl } from "../server/index.ts";
-import type { GroupAccess } from "./group-admin-access.ts";
+import type { CallAccess, ClusterCommitLog, CommitLog, GroupControl } from "../server/index.ts";
+import type { GroupClient } from "./coordinator.ts";
+import type { GroupAccess, LoadedGroups } from "./group-admin-access.ts";
 import { errorOf, notCoordinating, unknownGroup } from "./group-admin-errors.ts";
 import { byText, Firsts } from "./group-admin-firsts.ts";
 import { assignedIn, progressOf } from "./group-admin-partitions.ts";
@@ -36,7 +42,10 @@ export class GroupAdmin implements GroupControl {
     this.#access = access;
   }
 
-  async list({ prefix, after, limit }: Asked<"list">): Promise<Answered<"list">> {
+  async list(
+    { prefix, after, limit }: Asked<"list">,
+    access?: CallAccess,
+  ): Promise<Answered<"list">> {
     // A former leader does not have the latest commits.
     await this.#log.readBarrier();
     return this.#access.use(async ({ coordinator, table }) => {
@@ -48,7 +57,8 @@ export class GroupAdmin implements GroupControl {
         if (++seen % limits.kafkaElementsPerTurn === 0) await nextTurn();
         const { groupId: name } = group;
         const isLater = after === undefined || name > after;
-        if (isLater && name.startsWith(prefix)) first.add(group);
+        if (isLater && name.startsWith(prefix) && coordinator.isListedFor(name, access))
+          first.add(group);
       }
       const found = first.take();
       const groups: Answered<"list">["groups"][number][] = [];
@@ -75,11 +85,11 @@ export class GroupAdmin implements GroupControl {
     return lagRecords;
   }
 
-  async describe({ group: name }: Asked<"describe">): Promise<Answered<"describe">> {
-    await this.#log.readBarrier();
-    return this.#access.use(async ({ coordinator, table }) => {
-      const group = coordinator.describe(name);
-      if (group === undefined) throw unknownGroup(name, table.groupIds);
+  async describe(
+    { group: name }: Asked<"describe">,
+    access?: CallAccess,
+  ): Promise<Answered<"describe">> {
+    return this.#withGroup(name, access, async ({ table }, group) => {
       const owned = new Map([...assignedIn(group)].map((each) => [keyOf(each), each]));
       const first = new Firsts<Partition>(
         limits.groupPartitionsShownMax,
@@ -120,10 +130,12 @@ export class GroupAdmin implements GroupControl {
     });
   }
 
-  async reset({ group, topic, partition, to }: Asked<"reset">): Promise<Answered<"reset">> {
-    await this.#log.readBarrier();
-    return this.#access.use(async ({ coordinator, table }) => {
-      if (coordinator.describe(group) === undefined) throw unknownGroup(group, table.groupIds);
+  async reset(
+    { group, topic, partition, to }: Asked<"reset">,
+    access?: CallAccess,
+  ): Promise<Answered<"reset">> {
+    access?.check(topic);
+    return this.#withGroup(group, access, async ({ coordinator, table }) => {
       const partitions: Reset[] = [];
       const offsets: CommittedPartition[] = [];
       for (const [number, log] of partitionsOf(this.#log, topic, partition)) {
@@ -134,22 +146,45 @@ export class GroupAdmin implements GroupControl {
         offsets.push({ ...place, offset, leaderEpoch: -1, metadata: "" });
       }
       // The coordinator refuses this while the group has members.
-      const { errorCodes } = await coordinator.handle<"commit">(group, {
-        ...{ kind: "commit", version: 0, generationId: NO_GENERATION },
-        ...{ memberId: "", instanceId: null, offsets },
-      });
+      const { errorCodes } = await coordinator.handle<"commit">(
+        group,
+        {
+          ...{ kind: "commit", version: 0, generationId: NO_GENERATION },
+          ...{ memberId: "", instanceId: null, offsets },
+        },
+        clientOf(access),
+      );
       this.#throwError(errorCodes.find((code) => code !== 0) ?? 0, group);
       return { partitions };
     });
   }
 
-  async delete({ group }: Asked<"delete">): Promise<Answered<"delete">> {
-    await this.#log.readBarrier();
-    return this.#access.use(async ({ coordinator, table }) => {
-      if (coordinator.describe(group) === undefined) throw unknownGroup(group, table.groupIds);
-      const { errorCode } = await coordinator.handle<"delete">(group, { kind: "delete" });
+  async delete({ group }: Asked<"delete">, access?: CallAccess): Promise<Answered<"delete">> {
+    return this.#withGroup(group, access, async ({ coordinator }) => {
+      const { errorCode } = await coordinator.handle<"delete">(
+        group,
+        { kind: "delete" },
+        clientOf(access),
+      );
       this.#throwError(errorCode, group);
       return {};
+    });
+  }
+
+  /** Rejects unless the group exists and the client may use it. */
+  async #withGroup<Answer>(
+    name: string,
+    access: CallAccess | undefined,
+    work: (groups: LoadedGroups, group: GroupDescription) => Promise<Answer>,
+  ): Promise<Answer> {
+    await this.#log.readBarrier();
+    return this.#access.use(async (groups) => {
+      const { coordinator, table } = groups;
+      const refusal = await coordinator.refusalToRead(name, access);
+      if (refusal !== undefined) throw refusal;
+      const group = coordinator.describe(name);
+      if (group !== undefined) return work(groups, group);
+      throw unknownGroup(name, table.groupIds, (each) => coordinator.isListedFor(each, access));
     });
   }
 
@@ -157,6 +192,10 @@ export class GroupAdmin implements GroupControl {
     const error = errorOf(code, group, this.#access.hasPort);
     if (error !== undefined) throw error;
   }
+}
+
+function clientOf(access: CallAccess | undefined): GroupClient {
+  return { subject: access?.caller.subject ?? "", access };
 }
 
 function keyOf({ topic, partition }: Pick<Partition, "topic" | "partition">): string {

@@ -76,7 +76,7 @@ test("records that are no entries do not stop the coordinator", async () => {
   assert.deepEqual(offsetsOf(await openLog(server)), { a: 2 });
 });
 
-test("a full table has room again when a topic with offsets is deleted", async () => {
+test("the table has room again when a topic with offsets is deleted", async () => {
   await using server = await start();
   await using cluster = new ClusterClient(server.address);
   await cluster.ask("CreateTopic", { name: "old", partitions: 1, settings: {} });
@@ -85,14 +85,12 @@ test("a full table has room again when a topic with offsets is deleted", async (
   await log.append(committed("kept", 7));
   const metadata = "x".repeat(limits.groupOffsetTextBytesMax);
   const change = { ...DEFAULT_TOPIC, topicId, offset: 1, metadata };
-  const length = Math.ceil(limits.groupOffsetsBytesMax / metadata.length);
-  await Promise.all(
-    Array.from({ length }, (_, n) => log.append(encodeOffsetsEntry(`g${n}`, [change], 1))),
-  );
-  log.makeRoom();
-  assert.equal(log.table.hasRoom, false);
+  const { bytes } = log.table;
+  await log.append(encodeOffsetsEntry("g", [change], 1));
+  log.forgetDeletedTopics();
+  assert.ok(log.table.shares.total > bytes + metadata.length);
   await cluster.ask("DeleteTopic", { name: "old" });
-  log.makeRoom();
-  assert.equal(log.table.hasRoom, true);
+  log.forgetDeletedTopics();
+  assert.ok(log.table.shares.total < bytes);
   assert.equal(offsetsOf(log)["kept"], 7);
 });

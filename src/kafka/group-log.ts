@@ -55,8 +55,6 @@ export class GroupLog {
   #bytesSinceTable = 0;
   #inFlight = 0;
   #hasIgnored = false;
-  /** The ids of the topics with offsets, while the table is full and accepts no others. */
-  #topicsWhileFull: readonly number[] | undefined;
   /** After a failed append, later ones are refused, and nothing is sent again by itself. */
   #stream: AppendStream = {};
 
@@ -68,7 +66,7 @@ export class GroupLog {
   static async open(options: GroupLogOptions, signal: AbortSignal): Promise<GroupLog> {
     const groups = new GroupLog(options);
     const { entries, table, next } = await readStored(options.log, signal);
-    if (table !== undefined) groups.table.restore(table);
+    for (const step of groups.table.restoreInSteps(table ?? new Uint8Array())) await nextTurn(step);
     for (const [at, entry] of entries.entries()) {
       if (at % limits.kafkaElementsPerTurn === 0) await nextTurn();
       signal.throwIfAborted();
@@ -76,7 +74,7 @@ export class GroupLog {
     }
     groups.#next = next;
     groups.#applied = next;
-    groups.#forgetDeletedTopics();
+    groups.forgetDeletedTopics();
     groups.table.deleteUnused();
     return groups;
   }
@@ -94,17 +92,14 @@ export class GroupLog {
    */
   async append(payload: Uint8Array): Promise<void> {
     const { baseOffset, timestampMs } = await this.#write(payload);
-    const bytesBefore = this.table.bytes;
     this.#apply({ payload, appendedAt: timestampMs });
     this.#applied = baseOffset + 1;
-    // The entry may have added a topic.
-    if (this.table.bytes > bytesBefore) this.#topicsWhileFull = undefined;
   }
 
   /** Appends the whole table and deletes the entries that it has. Rejects like `append`. */
   async writeTable(): Promise<void> {
     this.#bytesSinceTable = 0;
-    this.#forgetDeletedTopics();
+    this.forgetDeletedTopics();
     const from = this.#applied;
     const encoded = this.table.encode();
     const count = Math.ceil(encoded.length / limits.groupEntryBytesMax);
@@ -118,10 +113,10 @@ export class GroupLog {
     await this.#options.deleteBefore(from).catch(() => undefined);
   }
 
-  /** Call this before a commit. If the table is full, removes the offsets of deleted topics. */
-  makeRoom(): void {
-    if (this.table.hasRoom || this.#topicsWhileFull?.every((id) => this.#exists(id))) return;
-    this.#topicsWhileFull = this.#forgetDeletedTopics();
+  /** Offsets of a deleted topic mean nothing to a new one, which has another id. */
+  forgetDeletedTopics(): void {
+    const deleted = new Set([...this.table.topicIds].filter((topicId) => !this.#exists(topicId)));
+    if (deleted.size > 0) this.table.deleteTopics(deleted);
   }
 
   /** A program with an embedded log or server can write to the topic. Its records are no entries. */
@@ -154,16 +149,6 @@ export class GroupLog {
       this.#inFlight -= 1;
       if (this.#inFlight === 0) this.#stream = {};
     }
-  }
-
-  /** Offsets of a deleted topic mean nothing to a new one, which has another id. Returns the other ids. */
-  #forgetDeletedTopics(): number[] {
-    const used = new Set<number>();
-    for (const groupId of this.table.groupIds) {
-      for (const { topicId } of this.table.offsets(groupId)) used.add(topicId);
-    }
-    for (const topicId of used) if (!this.#exists(topicId)) this.table.deleteTopic(topicId);
-    return [...used].filter((topicId) => this.#exists(topicId));
   }
 
   #exists(topicId: number): boolean {

@@ -25,8 +25,7 @@ export class KafkaServer {
   readonly #refusals = new Set<string>();
   /** Answers the commands of operators about consumer groups, also without a Kafka port. */
   readonly groups: GroupAdmin;
-  /** The lag of the groups. */
-  readonly lag: GroupLagMetrics;
+  readonly #lag: GroupLagMetrics;
   #isDraining = false;
   #coordinator: Coordinator | undefined;
 
@@ -38,7 +37,13 @@ export class KafkaServer {
       open: () => this.#openCoordinator(),
     });
     this.groups = new GroupAdmin(log, access);
-    this.lag = new GroupLagMetrics({ log, observer, table: () => this.#coordinator?.table });
+    this.#lag = new GroupLagMetrics({ log, observer, table: () => this.#coordinator?.table });
+  }
+
+  /** Updates the metrics of the groups. */
+  updateMetrics(): Promise<void> {
+    this.#coordinator?.updateUsage();
+    return this.#lag.update();
   }
 
   /** Begins to coordinate groups when this server leads. Call this before `accept`. */

@@ -10,17 +10,24 @@ import { openCallOf } from "./open-call.ts";
 export type UnaryCall = ServerUnaryCall<Buffer, Buffer>;
 
 /** Converts a caught error to the status of a call, and logs internal errors. */
-export type StatusOf = (caught: unknown, path: string) => ServiceStatus;
+export type StatusOf = (
+  caught: unknown,
+  call: Pick<UnaryCall, "getHost" | "getPath">,
+) => ServiceStatus;
 
 export function statusWith(observer: Observer): StatusOf {
-  return (caught, path) => {
+  return (caught, call) => {
     const failure = failureOf(caught);
     if (WIRE_STATUS[failure.code].grpc === GRPC_STATUS.INTERNAL) {
       const { cause, code, message } = failure;
       const stack = cause instanceof Error ? cause.stack : undefined;
-      observer.log("error", "grpc.request-failed", { method: path, code, error: stack ?? message });
+      observer.log("error", "grpc.request-failed", {
+        method: call.getPath(),
+        code,
+        error: stack ?? message,
+      });
     }
-    return toServiceError(failure);
+    return toServiceError(openCallOf(call)?.topics?.shown(failure) ?? failure);
   };
 }
 
@@ -56,7 +63,7 @@ async function reply(
   try {
     bytes = await answer(call.request, call);
   } catch (caught) {
-    callback(statusOf(caught, call.getPath()));
+    callback(statusOf(caught, call));
     return;
   }
   callback(null, bytes);
@@ -73,7 +80,7 @@ export function unaryInSteps<T>(
   encode: (answer: T) => Buffer,
 ): handleUnaryCall<Buffer, Buffer> {
   return (call, callback) => {
-    const fail = (caught: unknown): void => callback(statusOf(caught, call.getPath()));
+    const fail = (caught: unknown): void => callback(statusOf(caught, call));
     let asked: Promise<T>;
     try {
       asked = ask(call.request, call);

@@ -3,18 +3,22 @@ import { CONTROL_CODECS } from "../api/index.ts";
 import type { ControlCodec, ControlMethodName, ControlMethods } from "../api/index.ts";
 import { checkNotInternal } from "../base/index.ts";
 import type { Observer, ProglogError } from "../base/index.ts";
+import type { CallAccess } from "./call-access.ts";
 import { checkLogName, statusWith, unary } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
+import { openCallOf } from "./open-call.ts";
 
 /**
  * The operations of an operator on a cluster, implemented by the agent. The permission is checked
- * before the call. Operations that change something reject with `NOT_LEADER` if no leader is
+ * before the call, except for consumer groups: only the leader knows their topics, and checks `access`.
+ * Operations that change something reject with `NOT_LEADER` if no leader is
  * reachable.
  */
 export interface ClusterControl {
   ask<Name extends ControlMethodName>(
     name: Name,
     request: ControlMethods[Name]["request"],
+    access?: CallAccess,
   ): Promise<ControlMethods[Name]["response"]>;
 }
 
@@ -22,6 +26,12 @@ const OF_A_TOPIC: ReadonlySet<ControlMethodName> = new Set([
   "SetRetention",
   "DeleteBefore",
   "EraseRecords",
+]);
+
+const NAMING_A_TOPIC: ReadonlySet<ControlMethodName> = new Set([
+  "CreateTopic",
+  "SetTopic",
+  "DeleteTopic",
 ]);
 
 type Handlers = Readonly<Record<ControlMethodName, handleUnaryCall<Buffer, Buffer>>>;
@@ -68,9 +78,13 @@ export class ClusterService {
     name: Name,
     { decodeRequest, encodeResponse }: ControlCodec<Name>,
   ): handleUnaryCall<Buffer, Buffer> {
-    return unary(this.#statusOf, async (bytes) => {
+    return unary(this.#statusOf, async (bytes, call) => {
       if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;
       const request = decodeRequest(bytes);
+      const access = openCallOf(call)?.topics;
+      if (OF_A_TOPIC.has(name)) access?.check(request.log);
+      if (NAMING_A_TOPIC.has(name))
+        access?.check((request as ControlMethods["DeleteTopic"]["request"]).name);
       // Records and retention of a topic are its own; all other operations are about the whole log.
       if (OF_A_TOPIC.has(name)) checkNotInternal(request.log);
       else checkLogName(this.#log, request.log);
@@ -78,7 +92,7 @@ export class ClusterService {
       if (name === "CreateTopic" || name === "SetTopic") {
         checkNotInternal((request as ControlMethods["SetTopic"]["request"]).name);
       }
-      return encodeResponse(await this.#control.ask(name, request));
+      return encodeResponse(await this.#control.ask(name, request, access));
     });
   }
 }

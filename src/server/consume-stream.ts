@@ -123,7 +123,7 @@ class CallSink implements TailSink {
   }
 
   fail(caught: unknown): void {
-    this.#call.emit("error", this.#options.statusOf(caught, this.#call.getPath()));
+    this.#call.emit("error", this.#options.statusOf(caught, this.#call));
   }
 
   #writeCounted(chunk: Buffer, isFull: boolean): boolean {

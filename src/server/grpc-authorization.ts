@@ -3,11 +3,11 @@ import { ServerInterceptingCall, status } from "@grpc/grpc-js";
 import type { Metadata, ServerInterceptingCallInterface, ServerInterceptor } from "@grpc/grpc-js";
 import { toServiceError } from "../api/index.ts";
 import { limits, ProglogError } from "../base/index.ts";
-import { TopicAccess } from "./gate.ts";
+import type { CallAccess } from "./call-access.ts";
 import type { Gate } from "./gate.ts";
 import type { GrpcConnections } from "./grpc-connections.ts";
 import type { OpenCall } from "./open-call.ts";
-import { isForAnyTopic, permissionOfMethod } from "./permissions.ts";
+import { permissionOfMethod } from "./permissions.ts";
 
 type Listener = Parameters<ServerInterceptingCallInterface["start"]>[0];
 type Status = Parameters<ServerInterceptingCallInterface["sendStatus"]>[0];
@@ -17,33 +17,18 @@ export function authorizing(gate: Gate, connections: GrpcConnections): ServerInt
   return ({ path, requestStream, responseStream }, call) => {
     const { beginning } = connections;
     const permission = permissionOfMethod(path);
-    const caller = beginning?.connection.caller;
-    const isByTopic = isForAnyTopic(path);
-    const refusal = isByTopic
-      ? gate.refusalWithoutTopic(caller, permission, path)
-      : gate.refusal(caller, permission, path);
+    const access = gate.accessOf(beginning?.connection.caller, permission, path);
+    // Headers name no topic or group, so the handlers check those.
+    const refusal = access.refusalAtStart();
     if (refusal !== undefined) return new RefusedCall(call, refusal);
-    if (caller === undefined || permission === undefined || permission.length === 0) {
+    if (beginning === undefined || permission === undefined || permission.scope === "none") {
       return call as unknown as ServerInterceptingCall;
     }
-    const topics = isByTopic ? new TopicAccess(gate, caller, permission, path) : undefined;
-    if (beginning !== undefined) beginning.topics = topics;
-    if (!(requestStream || responseStream)) {
-      const refusal = (stage: Stage): ProglogError | undefined => {
-        // The handler checks the topic of the request.
-        if (isByTopic && stage === "asked") return undefined;
-        return gate.refusalAfterWait(caller, permission, path, topics?.topic);
-      };
-      return new RecheckedCall(call, refusal, !permission.includes("produce"));
+    beginning.topics = access;
+    if (requestStream || responseStream) {
+      return new RevocableStream(call, beginning.stream, (revoke) => gate.watch(access, revoke));
     }
-    return new RevocableStream(call, beginning?.stream, (revoke) =>
-      gate.watch({
-        ...{ caller, permission, method: path, revoke },
-        get topic() {
-          return topics?.topic;
-        },
-      }),
-    );
+    return new RecheckedCall(call, access, !permission.actions.includes("produce"));
   };
 }
 
@@ -86,19 +71,15 @@ class RefusedCall extends ServerInterceptingCall {
  */
 class RecheckedCall extends ServerInterceptingCall {
   readonly #next: ServerInterceptingCallInterface;
-  readonly #refusal: (stage: Stage) => ProglogError | undefined;
+  readonly #access: CallAccess;
   /** True for methods that append no records, including operators' changes. */
   readonly #appendsNothing: boolean;
   #isRefused = false;
 
-  constructor(
-    next: ServerInterceptingCallInterface,
-    refusal: (stage: Stage) => ProglogError | undefined,
-    appendsNothing: boolean,
-  ) {
+  constructor(next: ServerInterceptingCallInterface, access: CallAccess, appendsNothing: boolean) {
     super(next);
     this.#next = next;
-    this.#refusal = refusal;
+    this.#access = access;
     this.#appendsNothing = appendsNothing;
   }
 
@@ -129,7 +110,7 @@ class RecheckedCall extends ServerInterceptingCall {
   }
 
   #refuses(stage: Stage): boolean {
-    const refusal = this.#refusal(stage);
+    const refusal = this.#access.refusalAfterWait();
     if (refusal === undefined) return false;
     this.#isRefused = true;
     // When the answer is ready, the request has been carried out. An operator's request may have

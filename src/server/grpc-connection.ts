@@ -3,7 +3,7 @@ import type { Duplex } from "node:stream";
 import { CLUSTER_METHODS, LOG_METHODS } from "../api/index.ts";
 import { limits } from "../base/index.ts";
 import { AnswerRoom } from "./answer-room.ts";
-import type { Caller } from "./gate.ts";
+import type { Caller } from "./call-access.ts";
 import type { Account } from "./meter.ts";
 
 /** Totals of a connection: bytes, chunks of requests, and calls. */

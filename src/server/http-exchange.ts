@@ -18,7 +18,7 @@ import type { OpenRequest } from "./http-connections.ts";
 import type { HttpLimits, OpenStream } from "./http-context.ts";
 import { parseTarget } from "./http-origin.ts";
 import type { Headers } from "./http-origin.ts";
-import type { Access } from "./topics.ts";
+import type { CallAccess } from "./call-access.ts";
 
 export const JSON_TYPE = "application/json";
 
@@ -54,7 +54,7 @@ export class Exchange {
   /** The caller of the append; undefined without a gate. */
   origin: AppendOrigin | undefined;
   /** What the caller may use; undefined without a gate. */
-  access: Access;
+  access: CallAccess | undefined;
   /** Headers of every answer. */
   headers: Headers = {};
   /** Telemetry of this request. */
@@ -185,7 +185,7 @@ export class Exchange {
   }
 
   fail(caught: unknown, headers?: Headers): void {
-    const failure = failureOf(caught);
+    const failure = this.access?.shown(failureOf(caught)) ?? failureOf(caught);
     const { code } = failure;
     const status = WIRE_STATUS[code].http;
     this.#error = failure.message;

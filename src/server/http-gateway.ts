@@ -10,7 +10,6 @@ import {
 } from "../base/index.ts";
 import type { CallObserver, Clock, Observer } from "../base/index.ts";
 import type { ClusterControl } from "./cluster-service.ts";
-import { TopicAccess } from "./gate.ts";
 import type { Gate } from "./gate.ts";
 import { BodyReader } from "./http-body.ts";
 import { HttpConnections } from "./http-connections.ts";
@@ -26,7 +25,7 @@ import type { OriginOptions } from "./http-origin.ts";
 import { Http2Requests } from "./http2-requests.ts";
 import type { StreamReceiver } from "./http2-requests.ts";
 import type { Meter } from "./meter.ts";
-import { isForAnyTopic, permissionOfRoute } from "./permissions.ts";
+import { permissionOfRoute } from "./permissions.ts";
 import type { OuterDoor } from "./outer-door.ts";
 import type { Tails } from "./tails.ts";
 
@@ -171,7 +170,7 @@ class Gateway implements HttpGateway, ExchangeHost {
     const { request, path } = exchange;
     const method = request.method ?? "";
     try {
-      const isOpen = permissionOfRoute(method, path)?.length === 0;
+      const isOpen = permissionOfRoute(method, path)?.scope === "none";
       exchange.headers = this.#originCheck.admit(request, isOpen);
       if (this.closing) throw shutdownError();
       if (exchange.open.isRefused) {
@@ -205,20 +204,20 @@ class Gateway implements HttpGateway, ExchangeHost {
     const { response, path } = exchange;
     const caller = gate.callerOf(exchange.open.socket);
     const permission = permissionOfRoute(method, path);
-    const name = `${method} ${path}`;
-    const topic = topicIn(exchange.search);
-    // A list contains only the topics that the caller may use.
-    const refusal = isForAnyTopic(path)
-      ? gate.refusalWithoutTopic(caller, permission, name)
-      : gate.refusal(caller, permission, name, topic);
+    const access = gate.accessOf(caller, permission, `${method} ${path}`);
+    // The handlers check groups, and the topics of a list.
+    const refusal =
+      permission?.scope === "topic"
+        ? access.refusal(topicIn(exchange.search))
+        : access.refusalAtStart();
     if (refusal !== undefined) throw refusal;
     exchange.origin = { subject: caller.subject, deadlineMs: undefined };
-    if (permission === undefined || permission.length === 0) return;
-    exchange.access = new TopicAccess(gate, caller, permission, name);
-    if (isForAnyTopic(path)) return;
-    const revoke = (error: ProglogError): void => exchange.revoke(error);
-    const access = { caller, permission, method: name, revoke };
-    response.once("close", gate.watch(topic === "" ? access : { ...access, topic }));
+    if (permission?.scope === "none") return;
+    exchange.access = access;
+    response.once(
+      "close",
+      gate.watch(access, (error) => exchange.revoke(error)),
+    );
   }
 
   async #close(timeoutMs: number): Promise<void> {

@@ -29,11 +29,15 @@ function controlIn({ control }: GatewayContext): ClusterControl {
 /** `GET /v1/groups?prefix=&after=&limit=`: the groups by name, with their lag. */
 export async function listGroups(context: GatewayContext, exchange: Exchange): Promise<void> {
   const query = readQuery(exchange.search, ["prefix", "after", "limit"]);
-  const { groups, more } = await controlIn(context).ask("ListGroups", {
-    prefix: query.get("prefix") ?? "",
-    after: query.get("after"),
-    limit: asWholeNumber(query.get("limit") ?? "0", "limit", UINT32_MAX),
-  });
+  const { groups, more } = await controlIn(context).ask(
+    "ListGroups",
+    {
+      prefix: query.get("prefix") ?? "",
+      after: query.get("after"),
+      limit: asWholeNumber(query.get("limit") ?? "0", "limit", UINT32_MAX),
+    },
+    exchange.access,
+  );
   exchange.json(200, {
     groups: groups.map(({ name, state, members, lagRecords }) => ({
       ...{ name, state, members },
@@ -47,7 +51,7 @@ export async function listGroups(context: GatewayContext, exchange: Exchange): P
 export async function describeGroup(context: GatewayContext, exchange: Exchange): Promise<void> {
   const group = readQuery(exchange.search, ["group"]).get("group");
   if (group === undefined) throw invalid('the query parameter "group" is missing');
-  const details = await controlIn(context).ask("DescribeGroup", { group });
+  const details = await controlIn(context).ask("DescribeGroup", { group }, exchange.access);
   const { name, state, protocolType, lagRecords, members, partitions, omitted } = details;
   exchange.json(200, {
     ...{ name, state, protocol_type: protocolType, lag_records: lagRecords },
@@ -75,7 +79,7 @@ export async function resetGroup(context: GatewayContext, exchange: Exchange): P
   };
   // From now on, only the control knows whether something was changed.
   exchange.proposed = true;
-  const { partitions } = await control.ask("ResetGroup", request);
+  const { partitions } = await control.ask("ResetGroup", request, exchange.access);
   exchange.json(200, {
     partitions: partitions.map(({ partition: number, oldOffset, newOffset }) => ({
       ...{ partition: number, old_offset: oldOffset, new_offset: newOffset },
@@ -89,7 +93,7 @@ export async function deleteGroup(context: GatewayContext, exchange: Exchange): 
   const body = await readFields(context, exchange, OF_DELETION);
   const group = textIn(body, "group");
   exchange.proposed = true;
-  await control.ask("DeleteGroup", { group });
+  await control.ask("DeleteGroup", { group }, exchange.access);
   exchange.json(200, { deleted: group });
 }
 

@@ -12,8 +12,9 @@
  * - HTTP and JSON: the files `http-*`. `http-gateway` passes requests to `http-routes`. Over HTTP/2
  *   it gets the requests of the gRPC server that are not gRPC (`http2-requests`). `http-origin`
  *   decides which web pages may send requests, and `http-openapi` describes the API.
- * - Permissions: `permissions` is the table of what each method and route requires. `gate` applies
- *   it, logs every denial, and ends open calls whose permission is revoked.
+ * - Permissions: `permissions` is the table of what each operation requires, on all ports.
+ *   `call-access` applies it to one call. `gate` logs denials, and ends open calls whose permission
+ *   is revoked.
  * - Memory: `grpc-connections` and `http-connections` count the memory held for each connection in
  *   one `meter`, for all ports. Beyond its limit the connections that hold the most are closed.
  *   `answer-room` delays answers before that happens.
@@ -29,6 +30,7 @@
  * Not in this folder: the identity and the permissions of callers (`auth`), the ports
  * (`transport`), and the implementation of the log (`replica`).
  */
+export type { CallAccess, Caller, GroupClaims } from "./call-access.ts";
 export type { ClusterControl } from "./cluster-service.ts";
 export {
   type ClusterCommitLog,
@@ -36,7 +38,7 @@ export {
   offsetsSince,
   type TopicState,
 } from "./commit-log.ts";
-export { type Authorizer, type Caller, Gate, type GateOptions, TopicAccess } from "./gate.ts";
+export { type Authorizer, Gate, type GateOptions } from "./gate.ts";
 export type { GroupControl } from "./group-control.ts";
 export { GrpcServer, type GrpcServerOptions } from "./grpc-server.ts";
 export { HealthServer, type HealthServerOptions } from "./health-server.ts";
@@ -45,7 +47,7 @@ export { createHttpGateway, type HttpGateway, type HttpGatewayOptions } from "./
 export { Linked, LinkedList } from "./linked-list.ts";
 export { type Account, type Meter, processMeter } from "./meter.ts";
 export type { OuterDoor } from "./outer-door.ts";
-export { type KafkaApiName, permissionOfKafka } from "./permissions.ts";
+export { type KafkaApiName, permissionOfKafka, permissionOfMethod } from "./permissions.ts";
 export type { RecordFormat } from "./tail-page.ts";
 export type { TailOptions, TailSink, TailStream } from "./tail-stream.ts";
 export { Tails } from "./tails.ts";

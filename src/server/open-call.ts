@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders, ServerHttp2Stream } from "node:http2";
 import type { Socket } from "node:net";
 import { LOG_METHODS } from "../api/index.ts";
 import { isUnrepeatable } from "./grpc-connection.ts";
-import type { TopicAccess } from "./gate.ts";
+import type { CallAccess } from "./call-access.ts";
 import type { GrpcConnection } from "./grpc-connection.ts";
 import { headersCost, Holding } from "./meter.ts";
 
@@ -18,8 +18,8 @@ export class OpenCall extends Holding {
   readonly stream: ServerHttp2Stream;
   /** The connection must stay open until the end of this call. */
   readonly isAwaited: boolean;
-  /** Checks the topics that its messages name; undefined without access control. */
-  topics: TopicAccess | undefined;
+  /** Checks the topics and groups that its messages name; undefined without access control. */
+  topics: CallAccess | undefined;
   readonly #requests: RequestMeter;
 
   constructor(

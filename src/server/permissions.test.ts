@@ -43,8 +43,10 @@ describe("permissions", () => {
   });
 
   test("only health checks need no permission", () => {
-    const open = [...ROUTES.keys()].filter((path) => permissionOfRoute("GET", path)?.length === 0);
+    const open = [...ROUTES.keys()].filter(
+      (path) => permissionOfRoute("GET", path)?.scope === "none",
+    );
     assert.deepEqual(open, ["/healthz", "/readyz"]);
-    assert.deepEqual(permissionOfMethod("/grpc.health.v1.Health/Check"), []);
+    assert.equal(permissionOfMethod("/grpc.health.v1.Health/Check")?.scope, "none");
   });
 });

@@ -90,6 +90,7 @@ export class ProduceGroups {
       return;
     }
     const { id, parts } = group;
+    openCallOf(this.#call)?.topics?.beginRequest();
     this.#groups += 1;
     this.#bytes += message.length;
     this.#options.inFlight.add(message.length);
@@ -146,7 +147,7 @@ export class ProduceGroups {
   }
 
   #statusOf(caught: unknown): ReturnType<StatusOf> {
-    return this.#options.statusOf(caught, this.#call.getPath());
+    return this.#options.statusOf(caught, this.#call);
   }
 
   #close(): void {

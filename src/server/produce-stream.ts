@@ -225,7 +225,7 @@ export class ProduceStream {
     }
     const { code, message, details, cause } = error;
     const reported = new ProglogError(code, message, { details, notAppended, cause });
-    this.#call.emit("error", this.#statusOf(reported, this.#call.getPath()));
+    this.#call.emit("error", this.#statusOf(reported, this.#call));
   }
 
   #close(): void {

@@ -25,7 +25,7 @@ class Whim implements Authorizer {
   readonly #listeners = new Set<() => void>();
 
   constructor() {
-    this.gate = new Gate({ authorizer: this, log: "default" });
+    this.gate = new Gate({ authorizer: this });
   }
 
   callerOf(): ReturnType<Authorizer["callerOf"]> {
@@ -33,7 +33,18 @@ class Whim implements Authorizer {
       this.#allowed
         ? undefined
         : new ProglogError("PERMISSION_DENIED", "revoked", { notAppended: true });
-    return { subject: "somebody", peer: "somewhere", refusal };
+    const lines = { isAllowedByName: () => true, isDeniedFor: () => false };
+    return {
+      subject: "somebody",
+      peer: "somewhere",
+      refusal,
+      refusalEverywhere: refusal,
+      ...lines,
+    };
+  }
+
+  callerAt(): ReturnType<Authorizer["callerAt"]> {
+    return this.callerOf();
   }
 
   onChange(listener: () => void): () => void {

@@ -15,12 +15,12 @@ import {
 } from "../base/index.ts";
 import type { AppendTarget, TopicInfo } from "../base/index.ts";
 import type { CommitLog, TopicState } from "./commit-log.ts";
-import type { TopicAccess } from "./gate.ts";
+import type { CallAccess } from "./call-access.ts";
 import type { Tails } from "./tails.ts";
 import { TopicIds } from "./topic-ids.ts";
 
 /** What a call may use; undefined without access control. */
-export type Access = Pick<TopicAccess, "allows" | "check"> | undefined;
+export type Access = Pick<CallAccess, "allows" | "check"> | undefined;
 
 /**
  * The partition for an append; undefined for `default`. The leader finds out whether the topic exists.

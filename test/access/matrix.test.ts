@@ -24,7 +24,15 @@ import { BOOK_POLICY, CLUSTER, credentials, writeServerFiles } from "../support/
 import { MemoryCommitLog } from "../support/memory-commit-log.ts";
 
 type Outcome = "allowed" | "denied" | "unauthenticated" | "no handshake";
-type Need = "produce" | "consume" | "use" | "monitor" | "administer" | "nothing";
+type Need =
+  | "produce"
+  | "consume"
+  | "use"
+  | "monitor"
+  | "administer"
+  | "see groups"
+  | "change groups"
+  | "nothing";
 
 /** The permission that each method and route needs. */
 const NEEDS: readonly (readonly [RegExp, Need])[] = [
@@ -32,13 +40,15 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/log\.v1\.Log\/Consume\w*$/, "consume"],
   [/^\/log\.v1\.Log\/(GetServers|GetOffsets|ListTopics)$/, "use"],
   [/^\/grpc\.health\./, "nothing"],
-  [/^\/cluster\.v1\.Cluster\/(ListGroups|DescribeGroup)$/, "monitor"],
-  [/^\/(grpc\.reflection|cluster)\.(?!.*(ListGroups|DescribeGroup))/, "administer"],
+  [/^\/cluster\.v1\.Cluster\/(ListGroups|DescribeGroup)$/, "see groups"],
+  [/^\/cluster\.v1\.Cluster\/(ResetGroup|DeleteGroup)$/, "change groups"],
+  [/^\/grpc\.reflection\./, "administer"],
   [/^POST \/(v1\/records)?$/, "produce"],
-  [/^POST \/v1\/groups\//, "administer"],
+  [/^POST \/v1\/groups\//, "change groups"],
   [/^(GET|HEAD) (\/|\/v1\/records)$/, "consume"],
   [/^(GET|HEAD) \/(v1\/servers|v1\/offsets|v1\/topics|openapi\.json)$/, "use"],
-  [/^(GET|HEAD) \/(metrics|v1\/groups(\/describe)?)$/, "monitor"],
+  [/^(GET|HEAD) \/v1\/groups(\/describe)?$/, "see groups"],
+  [/^(GET|HEAD) \/metrics$/, "monitor"],
   [/^(GET|HEAD) \/(healthz|readyz)$/, "nothing"],
 ];
 
@@ -55,11 +65,11 @@ function needOf(name: string): Need {
 }
 
 const MAY: Readonly<Record<string, readonly Need[]>> = {
-  root: ["produce", "consume", "use"],
+  root: ["produce", "consume", "use", "see groups", "change groups"],
   writer: ["produce", "use"],
-  reader: ["consume", "use"],
-  admin: ["administer", "monitor"],
-  prometheus: ["monitor"],
+  reader: ["consume", "use", "see groups", "change groups"],
+  admin: ["administer", "monitor", "use", "see groups", "change groups"],
+  prometheus: ["monitor", "use", "see groups"],
   nobody: [],
   "unknown CN": [],
   peer: [],

@@ -302,19 +302,41 @@ describe("a connection with SASL", () => {
     ) => Object.fromEntries(topics.map((each) => [each.name, each.partitions[0]?.errorCode]));
     const commit = async (client: KafkaClient) =>
       codesOf((await client.ask(OFFSET_COMMIT, 7, commitTo(...both))).topics);
-    assert.deepEqual(await commit(root), { orders: 0, secrets: 0 });
     assert.deepEqual(await commit(reader), { orders: 0, secrets: DENIED });
 
     const fetchAs = async (client: KafkaClient, topics: readonly object[] | null) =>
       codesOf((await client.ask(OFFSET_FETCH, 7, { groupId: "g", topics })).topics);
-    assert.deepEqual(await fetchAs(root, null), { orders: 0, secrets: 0 });
-    assert.deepEqual(await fetchAs(reader, null), { orders: 0 });
+    assert.deepEqual(await fetchAs(root, null), { orders: 0 });
     const named = both.map((name) => ({ name, partitionIndexes: [0] }));
     assert.deepEqual(await fetchAs(reader, named), { orders: 0, secrets: DENIED });
-
     const deleted = await reader.ask(OFFSET_DELETE, 0, commitTo(...both));
     assert.deepEqual(codesOf(deleted.topics), { orders: 0, secrets: DENIED });
-    assert.deepEqual(await fetchAs(root, null), { secrets: 0 });
+
+    assert.deepEqual(await commit(root), { orders: 0, secrets: 0 });
+    assert.deepEqual(await commit(reader), { orders: GROUP_DENIED, secrets: DENIED });
+  });
+
+  for (const [what, content] of [
+    ["commented out", "# root"],
+    ["deleted", ""],
+  ] as const) {
+    test(`is closed when the last user is ${what}, and its password is refused`, async (t) => {
+      const server = await secured(t);
+      using root = await loggedIn(server, "root");
+      writeFileSync(server.files.kafkaUsersFile, content);
+      await root.closed;
+      assert.match(await server.logged("kafka.users-emptied"), /no password is accepted/);
+      await assert.rejects(loggedIn(server, "root"), { actual: 58 });
+    });
+  }
+
+  test("loses its permission when the last line of the access list is commented out", async (t) => {
+    const server = await secured(t);
+    using root = await loggedIn(server, "root");
+    writeFileSync(server.files.aclPolicyFile, "# p, root, *, consume");
+    await server.logged("policy.reloaded");
+    const { topics } = await root.ask(METADATA, 1, { topics: [{ name: "default" }] });
+    assert.equal(topics[0]?.errorCode, DENIED);
   });
 
   test("is closed when its user is removed, and others continue", async (t) => {

@@ -20,11 +20,15 @@ export class KafkaClient implements Disposable {
     this.#frames = framesOf(socket);
   }
 
-  /** With an authority, the connection uses TLS. */
-  static async open(address: string, ca?: string): Promise<KafkaClient> {
+  /** With an authority, the connection uses TLS, and presents `pair`. */
+  static async open(
+    address: string,
+    ca?: string,
+    pair?: { cert: string; key: string },
+  ): Promise<KafkaClient> {
     const [host = "", port] = address.split(":");
     const at = { host, port: Number(port) };
-    const socket = ca === undefined ? connect(at) : connectTls({ ...at, ca });
+    const socket = ca === undefined ? connect(at) : connectTls({ ...at, ca, ...pair });
     socket.on("error", () => undefined);
     await once(socket, ca === undefined ? "connect" : "secureConnect");
     return new KafkaClient(socket);

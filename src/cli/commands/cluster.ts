@@ -17,7 +17,8 @@ export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
     "\n--address can name any server of the cluster: it forwards changes to the leader.\n" +
-      "With an access list, these commands need the permission administer.",
+      "With an access list, these commands need the permission administer. For retention, delete-before and\n" +
+      "erase, that for the topic is enough.",
   );
   const addCommand = (
     usage: string,

@@ -22,8 +22,8 @@ export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
     "\n--address can name any server of the cluster: it asks the leader.\n" +
-      "With an access list, list and describe need the permission monitor or administer, and the others\n" +
-      "administer.",
+      "With an access list, these commands need the permission administer, or consume for each topic of\n" +
+      "the group. For list and describe, monitor is enough.",
   );
   const add = (
     usage: string,

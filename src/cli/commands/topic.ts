@@ -16,7 +16,7 @@ const HEADINGS = ["topic", "partitions", "records", "bytes", "retention"];
 export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
-    "\nWith an access list, create, set and delete need the permission administer.",
+    "\nWith an access list, create, set and delete need the permission administer, for the topic or for default.",
   );
   const add = (
     usage: string,

@@ -31,6 +31,8 @@ export class Lab {
   groups: Groups;
   readonly table = new GroupTable();
   nowMs = 0;
+  /** The client of the next requests. */
+  subject = "";
   /** Entries wait for `commit`. */
   isSlow = false;
   readonly entries: { readonly token: number; readonly payload: Uint8Array }[] = [];
@@ -128,7 +130,7 @@ export class Lab {
   send(request: Unnumbered, group = "g"): number {
     this.#requests += 1;
     const event = { ...request, request: this.#requests } as GroupRequest;
-    this.act(this.groups.handle(group, event, this.nowMs));
+    this.act(this.groups.handle(group, event, this.nowMs, this.subject));
     return this.#requests;
   }
 

@@ -15,6 +15,8 @@ export function describeCluster(
   call: KafkaCall,
 ): ResponseOf<typeof DESCRIBE_CLUSTER> {
   const { clusterId, leaderId, list } = call.brokers;
+  if (!call.isAllowedSomewhere)
+    return { errorCode: KAFKA_ERROR.clusterDenied, clusterId: "", controllerId: -1, brokers: [] };
   return {
     errorCode: KAFKA_ERROR.none,
     clusterId,

@@ -51,6 +51,8 @@ export async function describeConfigs(
       return { ...resource, errorCode: KAFKA_ERROR.none, configs: shown.add(wanted) };
     };
     if (resourceType === RESOURCE.broker) {
+      if (!call.isAllowedSomewhere)
+        return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
       // Without a name, the request is about settings that were changed for all servers.
       if (resourceName === "") return answer([]);
       if (resourceName === own) return answer(brokerConfigs(call, votersCount));
@@ -207,7 +209,7 @@ async function alterEach<Asked extends Resource>(
 ): Promise<Altered> {
   const votersCount = call.brokers.voters.length;
   const items = resources.map((resource) => ({ name: nameOf(resource), resource }));
-  const outcomes = await attemptEach(items, async ({ resource }) => {
+  const outcomes = await attemptEach(call, items, async ({ resource }) => {
     const { resourceType, resourceName: name } = resource;
     if (resourceType !== RESOURCE.topic) {
       const text = "only settings of topics can be changed: a server has a configuration file";

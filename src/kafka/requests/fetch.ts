@@ -1,5 +1,5 @@
 import { batchEndOffset, limits, ProglogError } from "../../base/index.ts";
-import type { CommitLog, TopicAccess } from "../../server/index.ts";
+import type { CommitLog, CallAccess } from "../../server/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
@@ -58,7 +58,7 @@ class Reads {
   readonly #maxBytes: number;
   readonly #ending: AbortSignal;
   readonly #abortedTransactions: [] | null;
-  readonly #access: TopicAccess | undefined;
+  readonly #access: CallAccess | undefined;
   readonly #room: RequestRoom;
   /** The records in the answer. */
   #bytes = 0;

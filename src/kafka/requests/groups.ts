@@ -78,15 +78,15 @@ export async function joinGroup(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof JOIN_GROUP>> {
   const { groupId, groupInstanceId: instanceId, protocols, ...rest } = request;
-  if (!call.isAllowedSomewhere) {
-    const nothing = { protocolName: null, leader: "", memberId: request.memberId, members: [] };
-    return { errorCode: KAFKA_ERROR.groupDenied, ...nothing };
-  }
-  return call.coordinator.handle<"join">(groupId, {
-    ...{ kind: "join", version: call.version, uuid: randomUUID() },
-    ...{ clientId: call.clientId, clientHost: call.clientHost, instanceId, ...rest },
-    protocols: protocols.map(({ name, metadata }) => ({ name, metadata: copyOf(metadata) })),
-  });
+  return call.coordinator.handle<"join">(
+    groupId,
+    {
+      ...{ kind: "join", version: call.version, uuid: randomUUID() },
+      ...{ clientId: call.clientId, clientHost: call.clientHost, instanceId, ...rest },
+      protocols: protocols.map(({ name, metadata }) => ({ name, metadata: copyOf(metadata) })),
+    },
+    call.client,
+  );
 }
 
 export async function syncGroup(
@@ -96,38 +96,47 @@ export async function syncGroup(
   const { groupId, groupInstanceId: instanceId, assignments, ...rest } = request;
   const isNamed = request.protocolType !== null && request.protocolName !== null;
   const nothing = { protocolType: null, protocolName: null, assignment: new Uint8Array(0) };
-  if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.groupDenied, ...nothing };
   if (call.version >= PROTOCOL_REQUIRED_SINCE && !isNamed) {
     return { errorCode: GROUP_ERROR.inconsistentProtocol, ...nothing };
   }
-  return call.coordinator.handle<"sync">(groupId, {
-    ...{ kind: "sync", instanceId, ...rest },
-    assignments: assignments.map(({ memberId, assignment }) => ({
-      memberId,
-      assignment: copyOf(assignment),
-    })),
-  });
+  return call.coordinator.handle<"sync">(
+    groupId,
+    {
+      ...{ kind: "sync", instanceId, ...rest },
+      assignments: assignments.map(({ memberId, assignment }) => ({
+        memberId,
+        assignment: copyOf(assignment),
+      })),
+    },
+    call.client,
+  );
 }
 
 export async function heartbeat(
   { groupId, groupInstanceId: instanceId, ...rest }: RequestOf<typeof HEARTBEAT>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof HEARTBEAT>> {
-  if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.groupDenied };
-  return call.coordinator.handle<"heartbeat">(groupId, { kind: "heartbeat", instanceId, ...rest });
+  return call.coordinator.handle<"heartbeat">(
+    groupId,
+    { kind: "heartbeat", instanceId, ...rest },
+    call.client,
+  );
 }
 
 export async function leaveGroup(
   { groupId, memberId, members }: RequestOf<typeof LEAVE_GROUP>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LEAVE_GROUP>> {
-  if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.groupDenied, members: [] };
   const { version } = call;
   const senders =
     version < 3
       ? [{ memberId, instanceId: null }]
       : members.map((each) => ({ memberId: each.memberId, instanceId: each.groupInstanceId }));
-  return call.coordinator.handle<"leave">(groupId, { kind: "leave", version, members: senders });
+  return call.coordinator.handle<"leave">(
+    groupId,
+    { kind: "leave", version, members: senders },
+    call.client,
+  );
 }
 
 export async function offsetCommit(
@@ -143,11 +152,15 @@ export async function offsetCommit(
     leaderEpoch: each.committedLeaderEpoch,
     metadata: each.committedMetadata,
   }));
-  const { errorCodes } = await call.coordinator.handle<"commit">(groupId, {
-    ...{ kind: "commit", version: call.version, memberId, instanceId: groupInstanceId },
-    ...{ generationId: generationIdOrMemberEpoch },
-    offsets: placed.flatMap(({ partitions }) => partitions),
-  });
+  const { errorCodes } = await call.coordinator.handle<"commit">(
+    groupId,
+    {
+      ...{ kind: "commit", version: call.version, memberId, instanceId: groupInstanceId },
+      ...{ generationId: generationIdOrMemberEpoch },
+      offsets: placed.flatMap(({ partitions }) => partitions),
+    },
+    call.client,
+  );
   return { topics: [...withErrors(allowed, errorCodes), ...denied] };
 }
 
@@ -161,10 +174,14 @@ export async function offsetDelete(
     topic: name,
     ...partitionOf(call, name, partitionIndex),
   }));
-  const { errorCode, errorCodes } = await call.coordinator.handle<"deleteOffsets">(groupId, {
-    kind: "deleteOffsets",
-    partitions: placed.flatMap(({ partitions }) => partitions),
-  });
+  const { errorCode, errorCodes } = await call.coordinator.handle<"deleteOffsets">(
+    groupId,
+    {
+      kind: "deleteOffsets",
+      partitions: placed.flatMap(({ partitions }) => partitions),
+    },
+    call.client,
+  );
   const isOk = errorCode === KAFKA_ERROR.none;
   return { errorCode, topics: isOk ? [...withErrors(allowed, errorCodes), ...denied] : [] };
 }
@@ -263,16 +280,30 @@ export async function offsetFetch(
   );
   const { table } = call.coordinator;
   const isOk = errorCode === KAFKA_ERROR.none && table !== undefined;
-  const found = isOk ? await fetched(call, table, asked) : [];
+  const codes = await answerEach(asked, (each) =>
+    isOk ? errorAbout(each.groupId, call) : errorCode,
+  );
+  const allowed = asked.map((each, at) =>
+    codes[at] === KAFKA_ERROR.none ? each : { ...each, topics: [] },
+  );
+  const found = isOk ? await fetched(call, table, allowed) : [];
   if (!isSingle) {
-    return { groups: asked.map((each, at) => ({ ...each, topics: found[at] ?? [], errorCode })) };
+    return {
+      groups: asked.map((each, at) => ({
+        ...each,
+        topics: found[at] ?? [],
+        errorCode: codes[at] ?? errorCode,
+      })),
+    };
   }
+  const [code = errorCode] = codes;
+  if (code === KAFKA_ERROR.none) return { errorCode: code, topics: found[0] ?? [] };
   // Version 1 has only errors of partitions.
   const refused = (topics ?? []).map(({ name, partitionIndexes }) => ({
     name,
-    partitions: partitionIndexes.map((partitionIndex) => nothingAt(partitionIndex, errorCode)),
+    partitions: partitionIndexes.map((partitionIndex) => nothingAt(partitionIndex, code)),
   }));
-  return { errorCode, topics: found[0] ?? refused };
+  return { errorCode: code, topics: refused };
 }
 
 /** Numbers are not counted when a request is read, but each of these gets an element in the answer. */
@@ -365,10 +396,8 @@ export async function describeGroups(
   const unknown = { groupState: "Dead", protocolType: "", protocolData: "", members: [] };
   const refusal = refusalOf(call);
   const { coordinator } = call;
-  const described = await answerEach(new Set(groups), (groupId) => {
-    // Another server may lead since the last turn, and without the table, all groups seem unknown.
-    const isOver = refusal === KAFKA_ERROR.none && coordinator.table === undefined;
-    const errorCode = isOver ? KAFKA_ERROR.notCoordinator : refusal;
+  const described = await answerEach(new Set(groups), async (groupId) => {
+    const errorCode = refusal === KAFKA_ERROR.none ? await errorAbout(groupId, call) : refusal;
     const known = errorCode === KAFKA_ERROR.none ? coordinator.describe(groupId) : undefined;
     return { errorCode, groupId, ...(known ?? unknown) };
   });
@@ -386,9 +415,10 @@ export async function listGroups(
   const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : refusal;
   if (isElsewhere || errorCode !== KAFKA_ERROR.none) return { errorCode, groups: [] };
   const states = new Set(statesFilter.map((state) => state.toLowerCase()));
-  const isWanted = ({ groupState }: ListedGroup): boolean =>
-    states.size === 0 || states.has(groupState.toLowerCase());
   const { coordinator } = call;
+  const isWanted = ({ groupId, groupState }: ListedGroup): boolean =>
+    (states.size === 0 || states.has(groupState.toLowerCase())) &&
+    coordinator.isListedFor(groupId, call.access());
   const { table } = coordinator;
   const groups = await answerEach(coordinator.list(), (group) => (isWanted(group) ? [group] : []));
   // The list ends early when another server leads.
@@ -401,13 +431,24 @@ export async function deleteGroups(
   { groupsNames }: RequestOf<typeof DELETE_GROUPS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DELETE_GROUPS>> {
-  const mayUse = call.isAllowedSomewhere;
   const results = await answerEach(new Set(groupsNames), async (groupId) => {
-    if (!mayUse) return { groupId, errorCode: KAFKA_ERROR.groupDenied };
-    const { errorCode } = await call.coordinator.handle<"delete">(groupId, { kind: "delete" });
+    const { errorCode } = await call.coordinator.handle<"delete">(
+      groupId,
+      { kind: "delete" },
+      call.client,
+    );
     return { groupId, errorCode };
   });
   return { results };
+}
+
+/** Why this group cannot be read, after `refusalOf` has found no reason. */
+async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
+  const { coordinator } = call;
+  const refusal = await coordinator.refusalToRead(groupId, call.access());
+  // Another server may lead since the last turn, and without the table, all groups seem unknown.
+  if (coordinator.table === undefined) return KAFKA_ERROR.notCoordinator;
+  return refusal === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;
 }
 
 /** Why a request that reads the groups cannot be answered here. */

@@ -1,6 +1,7 @@
 import { DEFAULT_TOPIC, GROUPS_TOPIC, isTopicName, ProglogError } from "../../base/index.ts";
 import { NO_TOPIC_ID } from "../../server/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
+import { brokerId } from "../brokers.ts";
 import type { Brokers } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
@@ -25,6 +26,12 @@ export async function metadata(
     asked === undefined
       ? await allTopics(call, brokers)
       : [...(await named(asked.names, call, brokers)), ...asked.refused];
+  if (call.access()?.allowsSomething === false) {
+    // Clients report a denial only if they have a server to send their requests to.
+    const own = brokerId(call.services.name);
+    const list = brokers.list.filter(({ nodeId }) => nodeId === own);
+    return { brokers: list, clusterId: brokers.clusterId, controllerId: own, topics: answers };
+  }
   return {
     brokers: brokers.list,
     clusterId: brokers.clusterId,

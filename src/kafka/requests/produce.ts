@@ -11,7 +11,7 @@ import {
   ProglogError,
   readBatchHeader,
 } from "../../base/index.ts";
-import type { CommitLog, TopicAccess } from "../../server/index.ts";
+import type { CommitLog, CallAccess } from "../../server/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
@@ -79,7 +79,7 @@ function partitionOf(
   call: KafkaCall,
   topic: string | undefined,
   index: number,
-  access: TopicAccess | undefined,
+  access: CallAccess | undefined,
 ): CommitLog | number {
   if (topic === undefined) return KAFKA_ERROR.unknownTopicId;
   return topic === GROUPS_TOPIC ? KAFKA_ERROR.invalidTopic : call.partition(topic, index, access);
@@ -129,7 +129,7 @@ async function append(
     const { lowestOffset: logStartOffset } = log;
     return { index, errorCode: KAFKA_ERROR.none, baseOffset, logStartOffset };
   } catch (caught) {
-    const own = ProglogError.from(caught);
+    const own = call.shown(caught);
     order.end(partition, header, stream, own);
     // The refused batch is still missing, so the client must send both again.
     const error = refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own;

@@ -36,6 +36,7 @@ export interface Outcome {
  * twice gets one answer, and nothing is done.
  */
 export function attemptEach<Item extends { readonly name: string }, Result extends object>(
+  call: KafkaCall,
   items: readonly Item[],
   work: (item: Item) => Promise<Result>,
 ): Promise<(Outcome & Partial<Result>)[]> {
@@ -49,7 +50,7 @@ export function attemptEach<Item extends { readonly name: string }, Result exten
       const result = await work(item);
       return { name, errorCode: KAFKA_ERROR.none, errorMessage: null, ...result };
     } catch (caught) {
-      const error = ProglogError.from(caught);
+      const error = call.shown(caught);
       const outcome = { name, errorCode: adminErrorOf(error), errorMessage: error.message };
       return outcome as Outcome & Partial<Result>;
     }

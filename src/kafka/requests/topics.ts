@@ -41,7 +41,7 @@ export async function createTopics(
 ): Promise<ResponseOf<typeof CREATE_TOPICS>> {
   const { voters } = call.brokers;
   const shown = new ShownSettings();
-  const created = await attemptEach(topics, async (topic) => {
+  const created = await attemptEach(call, topics, async (topic) => {
     const { name, configs } = topic;
     checkMayChange(call, name);
     checkAs(KAFKA_ERROR.invalidTopic, () => checkTopicName(name));
@@ -102,7 +102,7 @@ export async function deleteTopics(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DELETE_TOPICS>> {
   const topics = topicNames.map((name) => ({ name }));
-  const responses = await attemptEach(topics, async ({ name }) => {
+  const responses = await attemptEach(call, topics, async ({ name }) => {
     checkMayChange(call, name);
     if (!isTopicName(name)) throw unknownTopic(name);
     await call.services.control.ask("DeleteTopic", { name });
@@ -116,7 +116,7 @@ export async function createPartitions(
   { topics, validateOnly }: RequestOf<typeof CREATE_PARTITIONS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof CREATE_PARTITIONS>> {
-  const results = await attemptEach(topics, async ({ name, count, assignments }) => {
+  const results = await attemptEach(call, topics, async ({ name, count, assignments }) => {
     checkMayChange(call, name);
     if (call.known(name, 0) === undefined) throw unknownTopic(name);
     checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(count));

@@ -3,8 +3,8 @@
 /* eslint-disable */
 
 // The operator's API of proglog: members, leadership, topics, retention and consumer groups. Any server accepts
-// these calls, and forwards changes to the leader. All methods require the permission `administer`; for ListGroups
-// and DescribeGroup, `monitor` is enough too.
+// these calls, and forwards changes to the leader. The permission `administer` for the cluster allows all methods.
+// docs/security.md has the permissions that are enough for one topic or group.
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";

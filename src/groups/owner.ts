@@ -1,0 +1,59 @@
+/** The subject that a group belongs to, and what decides about the permission to use the group. */
+import type { GroupContext } from "./context.ts";
+import { encodeOwnerEntry } from "./entry-codec.ts";
+import type { GroupRequest } from "./event.ts";
+import { CONSUMER } from "./subscription.ts";
+
+/** Each list is the same array as long as it stays the same. */
+export interface GroupUse {
+  /** The subject of its first member or commit; empty if it is not known. */
+  readonly owner: string;
+  /** The topics that its members subscribe to. */
+  readonly subscribed: readonly string[];
+  /** The topics of its offsets, also of those that are not committed yet. Some may be deleted. */
+  readonly topicIds: readonly (readonly number[])[];
+  /**
+   * Whether the group is its owner's even if it has no topics. A stopped group of consumers is not:
+   * its next member can be another subject with the same topics.
+   */
+  readonly isTaken: boolean;
+}
+
+const NO_TOPICS: readonly string[] = [];
+
+export function useOf(group: GroupContext): GroupUse {
+  const { id, owner, members, protocolType, comingTopicIds, host } = group;
+  return {
+    owner,
+    subscribed: protocolType === CONSUMER ? members.topics : NO_TOPICS,
+    topicIds: [host.table.topicIdsOf(id), comingTopicIds],
+    isTaken: members.size > 0 || (protocolType !== CONSUMER && protocolType !== ""),
+  };
+}
+
+/** Makes the subject of a request the owner, if the request begins to use the group. */
+export function claim(group: GroupContext, request: GroupRequest): void {
+  const { id, owner, subject, members, host } = group;
+  if (subject === "" || subject === owner || !("memberId" in request)) return;
+  const isMember = members.get(request.memberId) !== undefined;
+  const isFirst = members.size === 0 && (request.kind === "join" || request.kind === "commit");
+  const bytes = host.table.bytesOf(id) + group.reserved.bytes;
+  const isUnused = bytes === 0 && members.size === 0;
+  const isOpen = owner === "" || isUnused || host.quota.suggestsTakeover(group, bytes);
+  if (isOpen && (isMember || isFirst)) group.owner = subject;
+}
+
+/**
+ * Appends the owner if the table does not have it. The entry goes before the others of this event, so
+ * that they count for the owner from the start.
+ */
+export function storeOwner(group: GroupContext): void {
+  const { id, owner, appends, actions, host } = group;
+  if (owner === "" || host.table.owner(id) === owner) return;
+  for (const { kind } of appends.values()) if (kind === "owner") return;
+  const isStoring = actions.some(({ kind }) => kind === "append");
+  if (!isStoring && host.table.bytesOf(id) === 0) return;
+  const token = host.nextToken();
+  appends.set(token, { kind: "owner" });
+  actions.unshift({ kind: "append", token, payload: encodeOwnerEntry(id, owner) });
+}

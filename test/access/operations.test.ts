@@ -1,0 +1,335 @@
+/**
+ * Each row of the table of operations, through each port. The clients that a row allows are repeated
+ * here, so that the server's table is not compared with itself. gRPC and HTTP go to a follower.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as api from "../../src/api/index.ts";
+import { encodeBatch } from "../../src/base/index.ts";
+import type { Api } from "../../src/kafka/api.ts";
+import * as kafka from "../../src/kafka/messages/index.ts";
+import { HANDLERS } from "../../src/kafka/requests/index.ts";
+import { ROUTES } from "../../src/server/http-routes.ts";
+import { OPERATIONS } from "../../src/server/permissions.ts";
+import type { Operation } from "../../src/server/permissions.ts";
+import { startGuarded } from "../support/guarded-cluster.ts";
+import type { GuardedClient } from "../support/guarded-cluster.ts";
+import { consumeRequest, produceRequest } from "../support/log-server.ts";
+
+/** All requests are about the topic `orders`, or the group `billing`, which reads it. */
+const POLICY = `
+${["produce", "consume", "administer"].map((action) => `p, root, *, ${action}\np, other, news, ${action}`).join("\n")}
+p, writer, orders, produce
+p, reader, orders, consume
+p, team, orders, administer
+p, ops, default, administer
+p, watcher, default, monitor
+${Array.from({ length: 200 }, (_, n) => `p, service-${n}, topic-${n}, consume`).join("\n")}
+`;
+const CLIENTS = ["stranger", "other", "writer", "reader", "team", "ops", "watcher"];
+
+interface Attempt {
+  readonly name: string;
+  readonly isAllowed: (client: GuardedClient) => Promise<boolean>;
+}
+
+const DENIED = /not permitted/;
+const KAFKA_DENIED = /"errorCode":(29|30|31)\b/;
+
+/** `shows`: a list is allowed if it has this name. */
+function log(name: api.LogMethodName, request: Buffer, shows = ""): Attempt {
+  return {
+    name,
+    isAllowed: async (client) => {
+      const { text } = await client.grpc(api.LOG_METHODS[name].path, request);
+      return !DENIED.test(text) && text.includes(shows);
+    },
+  };
+}
+
+function control(name: api.ControlMethodName, request: object = {}, shows = ""): Attempt {
+  return {
+    name,
+    isAllowed: async (client) => {
+      const { status, text } = await client.control(name, request);
+      return status !== 7 && text.includes(shows);
+    },
+  };
+}
+
+function http(route: string, body?: object, shows = ""): Attempt {
+  return {
+    name: route.replace(/\?.*/, ""),
+    isAllowed: async (client) => {
+      const { status, text } = await client.http(route, body);
+      return status !== 403 && text.includes(shows);
+    },
+  };
+}
+
+function asking(message: Api, version: number, request: object, shows = ""): Attempt {
+  return {
+    name: `kafka/${message.name}`,
+    isAllowed: async (client) => {
+      const text = JSON.stringify(await client.kafka.ask(message, version, request));
+      return !KAFKA_DENIED.test(text) && text.includes(shows);
+    },
+  };
+}
+
+const orders = { log: "orders" };
+const batch = (): Uint8Array => encodeBatch([{ value: Buffer.from("x") }], { nowMs: 1 });
+const batchRequest = { ...orders, batch: batch(), expectedOffset: undefined };
+const settings = { name: "orders", partitions: 0, settings: {} };
+const resource = { resourceType: 2, resourceName: "orders", configs: [], configurationKeys: null };
+const member = { groupId: "billing", memberId: "unknown", generationId: 1 };
+const partitions = (partition: object, name = "name"): object[] => [
+  { [name]: "orders", partitions: [partition] },
+];
+const commit = {
+  groupId: "billing",
+  topics: partitions({ partitionIndex: 0, committedOffset: 1, committedMetadata: "" }),
+};
+
+/** `allowed` has the clients besides root. Attempts that delete something come last. */
+const ROWS: Record<
+  Operation,
+  { readonly allowed: readonly string[]; readonly attempts: readonly Attempt[] }
+> = {
+  connect: {
+    allowed: CLIENTS,
+    attempts: [
+      http("GET /healthz"),
+      http("GET /readyz"),
+      asking(kafka.API_VERSIONS, 0, {}),
+      asking(kafka.SASL_HANDSHAKE, 1, { mechanism: "PLAIN" }),
+      asking(kafka.SASL_AUTHENTICATE, 1, { authBytes: Buffer.alloc(0) }),
+      asking(kafka.DESCRIBE_ACLS, 1, {
+        resourceTypeFilter: 1,
+        resourceNameFilter: null,
+        principalFilter: null,
+        hostFilter: null,
+        operation: 1,
+        permissionType: 1,
+      }),
+      asking(kafka.CREATE_ACLS, 1, { creations: [] }),
+      asking(kafka.DELETE_ACLS, 1, { filters: [] }),
+    ],
+  },
+  list: {
+    allowed: CLIENTS.filter((name) => name !== "stranger"),
+    attempts: [
+      log("GetServers", api.encodeGetServersRequest()),
+      log("ListTopics", Buffer.alloc(0)),
+      http("GET /v1/servers"),
+      http("GET /v1/topics"),
+      http("GET /openapi.json"),
+      asking(kafka.METADATA, 1, { topics: [] }, "},{"),
+      asking(kafka.DESCRIBE_CLUSTER, 0, { includeClusterAuthorizedOperations: false }),
+      asking(kafka.DESCRIBE_CONFIGS, 1, {
+        resources: [{ ...resource, resourceType: 4, resourceName: "" }],
+      }),
+    ],
+  },
+  createProducer: {
+    allowed: ["other", "writer"],
+    attempts: [
+      {
+        name: "CreateProducer",
+        // The request names one of the client's topics.
+        isAllowed: async (client) => {
+          const on = (topic: string) =>
+            log(
+              "CreateProducer",
+              api.encodeCreateProducerRequest({ name: "", log: topic }),
+            ).isAllowed(client);
+          return (await on("orders")) || on("news");
+        },
+      },
+      asking(kafka.INIT_PRODUCER_ID, 1, { transactionalId: null, transactionTimeoutMs: 1 }),
+    ],
+  },
+  produce: {
+    allowed: ["writer"],
+    attempts: [
+      log("Produce", produceRequest("x", orders)),
+      log("ProduceStream", produceRequest("x", orders)),
+      log("ProduceGroups", api.encodeProduceGroup({ id: 1, parts: [produceRequest("x", orders)] })),
+      log("ProduceBatches", api.encodeProduceBatchRequest(batchRequest)),
+      log("ProduceAll", api.encodeProduceAllRequest([batchRequest])),
+      http("POST /v1/records?topic=orders", { value: "x" }),
+      asking(kafka.PRODUCE, 7, {
+        acks: -1,
+        timeoutMs: 60_000,
+        topicData: [{ name: "orders", partitionData: [{ index: 0, records: batch() }] }],
+      }),
+    ],
+  },
+  consume: {
+    allowed: ["reader"],
+    attempts: [
+      log("Consume", consumeRequest(0, orders)),
+      log("ConsumeStream", consumeRequest(0, orders)),
+      log("ConsumeBatches", consumeRequest(0, orders)),
+      http("GET /v1/records?topic=orders&offset=0"),
+      asking(kafka.FETCH, 4, {
+        maxWaitMs: 0,
+        minBytes: 0,
+        maxBytes: 1,
+        topics: partitions({ partition: 0, fetchOffset: 0, partitionMaxBytes: 1 }, "topic"),
+      }),
+    ],
+  },
+  describeTopic: {
+    allowed: ["writer", "reader", "team", "ops", "watcher"],
+    attempts: [
+      log("GetOffsets", api.encodeGetOffsetsRequest({ ...orders, timestampMs: undefined })),
+      log("ListTopics", Buffer.alloc(0), "orders"),
+      http("GET /v1/offsets?topic=orders"),
+      http("GET /v1/topics", undefined, "orders"),
+      asking(kafka.METADATA, 1, { topics: null }, "orders"),
+      asking(kafka.METADATA, 1, { topics: [{ name: "orders" }] }),
+      asking(kafka.LIST_OFFSETS, 2, {
+        replicaId: -1,
+        topics: partitions({ partitionIndex: 0, timestamp: -1 }),
+      }),
+      asking(kafka.OFFSET_FOR_LEADER_EPOCH, 2, {
+        topics: partitions({ partition: 0, leaderEpoch: 0 }, "topic"),
+      }),
+      asking(kafka.DESCRIBE_CONFIGS, 1, { resources: [resource] }),
+      asking(kafka.DESCRIBE_LOG_DIRS, 1, { topics: null }, "orders"),
+    ],
+  },
+  administerTopic: {
+    allowed: ["team", "ops"],
+    attempts: [
+      control("CreateTopic", settings),
+      control("SetTopic", settings),
+      control("SetRetention", { ...orders, retentionMs: 0 }),
+      control("DeleteBefore", { ...orders, offset: 0 }),
+      control("EraseRecords", { ...orders, from: 1_000 }),
+      asking(kafka.CREATE_TOPICS, 4, {
+        topics: [{ name: "orders", numPartitions: 1, replicationFactor: 1 }],
+      }),
+      asking(kafka.CREATE_PARTITIONS, 1, {
+        topics: [{ name: "orders", count: 1 }],
+        timeoutMs: 1,
+        validateOnly: false,
+      }),
+      asking(kafka.DELETE_RECORDS, 1, {
+        topics: partitions({ partitionIndex: 0, offset: 0 }),
+        timeoutMs: 1,
+      }),
+      asking(kafka.ALTER_CONFIGS, 1, { resources: [resource], validateOnly: true }),
+      asking(kafka.INCREMENTAL_ALTER_CONFIGS, 0, { resources: [resource], validateOnly: true }),
+      control("DeleteTopic", { name: "orders" }),
+      asking(kafka.DELETE_TOPICS, 3, { topicNames: ["orders"], timeoutMs: 1 }),
+    ],
+  },
+  joinGroup: {
+    allowed: ["reader"],
+    attempts: [
+      asking(kafka.JOIN_GROUP, 3, {
+        ...member,
+        sessionTimeoutMs: 10_000,
+        protocolType: "consumer",
+        protocols: [{ name: "range", metadata: Buffer.alloc(0) }],
+      }),
+      asking(kafka.SYNC_GROUP, 2, { ...member, assignments: [] }),
+      asking(kafka.HEARTBEAT, 2, member),
+    ],
+  },
+  describeGroup: {
+    allowed: ["reader", "ops", "watcher"],
+    attempts: [
+      control("ListGroups", { prefix: "", limit: 0 }, "billing"),
+      control("DescribeGroup", { group: "billing" }),
+      http("GET /v1/groups", undefined, "billing"),
+      http("GET /v1/groups/describe?group=billing"),
+      asking(kafka.LIST_GROUPS, 2, {}, "billing"),
+      asking(kafka.DESCRIBE_GROUPS, 2, { groups: ["billing"] }),
+      asking(kafka.OFFSET_FETCH, 5, { groupId: "billing", topics: null }, "orders"),
+      asking(kafka.OFFSET_FETCH, 8, { groups: [{ groupId: "billing", topics: null }] }),
+    ],
+  },
+  changeGroup: {
+    allowed: ["reader", "ops"],
+    attempts: [
+      control("ResetGroup", { group: "billing", topic: "orders", to: "start" }),
+      http("POST /v1/groups/reset", { group: "billing", topic: "orders", to: "start" }),
+      asking(kafka.OFFSET_COMMIT, 2, commit),
+      asking(kafka.LEAVE_GROUP, 2, member),
+      asking(kafka.OFFSET_DELETE, 0, commit),
+      control("DeleteGroup", { group: "billing" }),
+      http("POST /v1/groups/delete", { group: "billing" }),
+      asking(kafka.DELETE_GROUPS, 1, { groupsNames: ["billing"] }),
+    ],
+  },
+  monitor: {
+    allowed: ["ops", "watcher"],
+    // The topic of a query does not change what is checked.
+    attempts: [http("GET /metrics"), http("GET /metrics?topic=orders")],
+  },
+  administerCluster: {
+    allowed: ["ops"],
+    attempts: [
+      control("GetStatus"),
+      control("TransferLeadership", { to: "unknown" }),
+      control("AddMember", { name: "unknown" }),
+      control("RemoveMember", { name: "unknown", force: false }),
+    ],
+  },
+};
+
+test("each method, route and request has a row", () => {
+  const tried = new Set(
+    Object.values(ROWS).flatMap(({ attempts }) => attempts.map(({ name }) => name)),
+  );
+  const served = [
+    ...Object.keys({ ...api.LOG_METHODS, ...api.CLUSTER_METHODS }),
+    ...[...ROUTES].flatMap(([path, route]) =>
+      Object.keys(route).map((method) => `${method} ${path}`),
+    ),
+    ...[...HANDLERS.values()].map(({ name }) => `kafka/${name}`),
+  ];
+  // These are about no topic but `default`, or no group: see matrix.test.ts and groups.test.ts.
+  assert.deepEqual(
+    served.filter((name) => !tried.has(name)),
+    ["GET /", "POST /", "kafka/FindCoordinator"],
+  );
+  assert.deepEqual(Object.keys(ROWS), Object.keys(OPERATIONS));
+});
+
+test("each operation allows the same clients on all ports", async (t) => {
+  const { as } = await startGuarded(t, POLICY, { servers: 2 });
+  const root = await as("root");
+  const clients = await Promise.all(CLIENTS.map(async (name) => [name, await as(name)] as const));
+  const restore = async (): Promise<void> => {
+    await root.control("CreateTopic", settings);
+    await root.grpc(api.LOG_METHODS.Produce.path, produceRequest("x", orders));
+    assert.match(
+      JSON.stringify(await root.kafka.ask(kafka.OFFSET_COMMIT, 2, commit)),
+      /"errorCode":0/,
+    );
+    // The follower has the topic when it has answered a linearizable read.
+    await root.grpc(
+      api.LOG_METHODS.Consume.path,
+      consumeRequest(0, { ...orders, linearizable: true }),
+    );
+  };
+  await restore();
+  const wrong: string[] = [];
+  for (const [operation, { allowed, attempts }] of Object.entries(ROWS)) {
+    for (const attempt of attempts) {
+      for (const [name, client] of clients) {
+        const isAllowed = await attempt.isAllowed(client);
+        if (isAllowed !== allowed.includes(name))
+          wrong.push(
+            `${operation}, ${attempt.name}: ${name} is ${isAllowed ? "allowed" : "denied"}`,
+          );
+        if (isAllowed && /delete/i.test(attempt.name)) await restore();
+      }
+    }
+  }
+  assert.deepEqual(wrong, []);
+});
