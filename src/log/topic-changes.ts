@@ -86,7 +86,9 @@ function sorted(settings: TopicSettings): [string, string][] {
 
 function checkRoom({ partitionCount, encodedBytes }: TopicTable, more: number): void {
   const { partitionsMax, topicStateBytesMax } = limits;
-  if (partitionCount + more <= partitionsMax && encodedBytes <= topicStateBytesMax) return;
+  // Topics of the reserve (`limits.topicsReserved`) must not prevent changes of settings.
+  const fits = more === 0 || partitionCount + more <= partitionsMax;
+  if (fits && encodedBytes <= topicStateBytesMax) return;
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
     `the topics of this log have ${partitionCount} partitions, and names and settings of ${encodedBytes} bytes; at most ${partitionsMax} partitions and ${topicStateBytesMax} bytes are allowed: delete topics that are no longer needed`,

@@ -126,6 +126,7 @@ test("after one subject has created all 100,000 partitions, others create topics
     assert.equal(await createTopics(replica, "bob", 3_000), 1_000);
     assert.equal(await createTopics(replica, "carol", 3_000), 500);
     await replica.append(record, { to: { topic: GROUPS_TOPIC, partition: 0, create: true } });
+    await replica.changeTopic({ kind: "set", name: "t", settings: { "retention.ms": "1000" } });
     for (const name of ["bob0", "bob1"]) {
       await replica.changeTopic({ kind: "delete", name: name.padEnd(12, "x") });
     }

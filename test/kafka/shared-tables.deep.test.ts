@@ -10,6 +10,7 @@ import type { Observer } from "../../src/base/index.ts";
 import {
   CREATE_TOPICS,
   INIT_PRODUCER_ID,
+  METADATA,
   PRODUCE,
   SASL_AUTHENTICATE,
   SASL_HANDSHAKE,
@@ -87,4 +88,20 @@ test("the idempotent producers of one user do not stop those of another", async 
   for (const sequence of [0, 1, 2, 3, 4, 5, 5]) {
     assert.deepEqual([...(await send(sequence))], [`0 at ${sequence}`]);
   }
+});
+
+test("a user that creates topics on first use leaves room for those of another", async (t) => {
+  const { root, alice, bob } = await start(t);
+  await createTopics(
+    root,
+    Array.from({ length: 96 }, (_, at) => `large${at}`),
+  );
+  const create = async (client: KafkaClient, prefix: string, length: number): Promise<number> => {
+    const topics = Array.from({ length }, (_, at) => ({ name: `${prefix}${at}` }));
+    const answer = await client.ask(METADATA, 4, { topics, allowAutoTopicCreation: true });
+    return answer.topics.filter(({ errorCode }) => errorCode === 0).length;
+  };
+  // 1,696 fit. Of the reserve, a subject gets topics while it has fewer than are left.
+  assert.equal(await create(alice, "a", 2_000), 1_848);
+  assert.equal(await create(bob, "b", 50), 50);
 });

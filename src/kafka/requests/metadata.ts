@@ -1,4 +1,10 @@
-import { DEFAULT_TOPIC, GROUPS_TOPIC, isTopicName, ProglogError } from "../../base/index.ts";
+import {
+  DEFAULT_TOPIC,
+  encodeBatch,
+  GROUPS_TOPIC,
+  isTopicName,
+  ProglogError,
+} from "../../base/index.ts";
 import { NO_TOPIC_ID } from "../../server/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
@@ -70,7 +76,7 @@ function unnamed(topicId: string, errorCode: number): Topic {
 }
 
 async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promise<void> {
-  const { createsTopics, control, observer } = call.services;
+  const { createsTopics, observer } = call.services;
   if (!createsTopics) return;
   const access = call.access("Produce");
   const isMissing = (name: string): boolean =>
@@ -82,11 +88,10 @@ async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promi
   const wereMissing = await answerEach(names, async (name) => {
     if (!isMissing(name)) return false;
     try {
-      await control.ask("CreateTopic", { name, partitions: 0, settings: {} });
+      await createOnFirstUse(name, call);
     } catch (error) {
       const { code, message } = ProglogError.from(error);
-      // Another client may have created it at the same time.
-      if (code !== "TOPIC_EXISTS") {
+      if (code !== "OFFSET_MISMATCH") {
         observer.log("warn", "kafka.topic-not-created", { code, reason: message });
       }
     }
@@ -95,6 +100,16 @@ async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promi
   if (!wereMissing.includes(true)) return;
   // Another server may have decided, and this one may not have the entry yet.
   await call.log.readBarrier(call.ending).catch(() => undefined);
+}
+
+/**
+ * Creates a topic by an append for an offset that it cannot have, which fails with `OFFSET_MISMATCH`.
+ * Unlike an operator's command, an append tells the leader to which subject's share the topic counts.
+ */
+async function createOnFirstUse(topic: string, { log, origin }: KafkaCall): Promise<void> {
+  const to = { topic, partition: 0, create: true };
+  const batch = encodeBatch([{ value: null }], { nowMs: 0 });
+  await log.appendAll([{ to, batch, expectedOffset: Number.MAX_SAFE_INTEGER }], { origin });
 }
 
 function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
