@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { limits } from "../base/index.ts";
+import { limits, textPrefix } from "../base/index.ts";
 import type { Labels, Observer } from "../base/index.ts";
 import type { GroupTable } from "../groups/index.ts";
 import type { ClusterCommitLog } from "../server/index.ts";
@@ -51,7 +51,7 @@ export class GroupLagMetrics {
     const largest = new Firsts<Lag>(limits.groupLagSeriesMax, byLag);
     let seen = 0;
     for (const groupId of table.groupIds) {
-      const group = groupId.slice(0, limits.groupLabelCharsMax);
+      const group = textPrefix(groupId, limits.groupLabelCharsMax);
       let sum: Lag | undefined;
       for (const offset of table.offsets(groupId)) {
         if (++seen % limits.kafkaElementsPerTurn === 0) await nextTurn();
