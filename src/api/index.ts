@@ -23,6 +23,7 @@
  */
 export { decodeBase64, encodeBase64 } from "./base64.ts";
 export * from "./batch-codec.ts";
+export { recordToJsonPieces } from "./record-json-pieces.ts";
 export * from "./log-info-codec.ts";
 export * from "./consume-codec.ts";
 export type * from "./consumer-group-codec.ts";

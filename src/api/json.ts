@@ -17,10 +17,15 @@ export type JsonObject = Readonly<Record<string, unknown>>;
  * accepts: nesting that would block the event loop for seconds, too many values, fractions that it
  * would round to a whole number, and bytes that are not UTF-8. Throws `INVALID_ARGUMENT`.
  */
-export function parseJson(bytes: Buffer, depthMax: number, name = "the body"): unknown {
+export function parseJson(
+  bytes: Buffer,
+  depthMax: number,
+  name = "the body",
+  marksMax: number = limits.jsonMarksMax,
+): unknown {
   if (bytes.length === 0) throw invalid(`${name} is empty: it must be JSON`);
   if (!isUtf8(bytes)) throw invalid(`${name} is not UTF-8`);
-  const scanner = new JsonScanner(bytes, depthMax, name);
+  const scanner = new JsonScanner(bytes, depthMax, name, marksMax);
   while (scanner.next() >= 0);
   return parseChecked(bytes, name);
 }
@@ -69,13 +74,20 @@ export class JsonList {
 export class JsonScanner {
   readonly #bytes: Buffer;
   readonly #depthMax: number;
+  readonly #marksMax: number;
   readonly #name: string;
   #at = 0;
   depth = 0;
   /** The number of brackets and commas so far. Callers that parse parts separately can reset it. */
   count = 0;
 
-  constructor(bytes: Buffer, depthMax: number, name: string) {
+  constructor(
+    bytes: Buffer,
+    depthMax: number,
+    name: string,
+    marksMax: number = limits.jsonMarksMax,
+  ) {
+    this.#marksMax = marksMax;
     this.#bytes = bytes;
     this.#depthMax = depthMax;
     this.#name = name;
@@ -101,7 +113,7 @@ export class JsonScanner {
 
   #pass(byte: number): void {
     this.count += 1;
-    if (this.count > limits.jsonMarksMax) {
+    if (this.count > this.#marksMax) {
       throw invalid(`${this.#name} has too many values, or a record with too many headers`);
     }
     if ((byte | 0x20) === 0x7d) this.depth -= 1;

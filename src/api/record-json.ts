@@ -41,14 +41,20 @@ const MARK = Buffer.from("\ufeff");
  * Reads a record from one line; undefined if the line is blank. `place` is the start of the error
  * message.
  */
-export function readRecordLine(line: Uint8Array, place: string): RecordInput | undefined {
+export function readRecordLine(
+  line: Uint8Array,
+  place: string,
+  headersMax: number = limits.recordHeadersMax,
+): RecordInput | undefined {
   const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
   const start = startOfRecord(bytes, 0);
   if (start === bytes.length) return undefined;
   if (bytes[start] === OPEN_LIST) {
     throw invalid(`${place} is a list: each line must be one record, as a JSON object`);
   }
-  return readRecord(parseJson(bytes.subarray(start), limits.jsonDepthMax, place), place);
+  const marksMax = limits.jsonMarksMax * (headersMax / limits.recordHeadersMax);
+  const json = parseJson(bytes.subarray(start), limits.jsonDepthMax, place, marksMax);
+  return readRecord(json, place, headersMax);
 }
 
 /**
@@ -64,20 +70,24 @@ export function startOfRecord(bytes: Buffer, at: number): number {
 }
 
 /** Reads a record. Unknown fields are rejected. Throws `INVALID_ARGUMENT`. */
-export function readRecord(value: unknown, place: string): RecordInput {
+export function readRecord(value: unknown, place: string, headersMax?: number): RecordInput {
   const object = asObject(value, place);
   refuseUnknownFields(object, RECORD, place);
-  return readRecordFields(object, place);
+  return readRecordFields(object, place, headersMax);
 }
 
 /** Reads the fields of a record from an object that may have others. Throws `INVALID_ARGUMENT`. */
-export function readRecordFields(object: JsonObject, place: string): RecordInput {
+export function readRecordFields(
+  object: JsonObject,
+  place: string,
+  headersMax: number = limits.recordHeadersMax,
+): RecordInput {
   const value = readBytes(object, "value", place);
   if (value === undefined) throw invalid(`${place} has neither "value" nor "value_base64"`);
   return {
     value,
     key: readBytes(object, "key", place),
-    headers: readHeaders(fieldOf(object, "headers"), place),
+    headers: readHeaders(fieldOf(object, "headers"), place, headersMax),
     timestampMs: readTimestamp(object, place),
   };
 }
@@ -115,7 +125,11 @@ function readBytes(object: JsonObject, name: string, place: string): Uint8Array 
   return Buffer.from(text);
 }
 
-function readHeaders(value: unknown, place: string): RecordHeader[] | undefined {
+function readHeaders(
+  value: unknown,
+  place: string,
+  headersMax: number,
+): RecordHeader[] | undefined {
   if (value === undefined) return undefined;
   if (!isList(value)) {
     const found = describe(value);
@@ -123,8 +137,8 @@ function readHeaders(value: unknown, place: string): RecordHeader[] | undefined 
       `${place}: "headers" must be a list of objects with "key" and "value", not ${found}`,
     );
   }
-  if (value.length > limits.recordHeadersMax) {
-    throw invalid(`${place} has more than ${limits.recordHeadersMax} headers`);
+  if (value.length > headersMax) {
+    throw invalid(`${place} has more than ${headersMax} headers`);
   }
   return Array.from({ length: value.length }, (_, index) => {
     const entry: unknown = value.at(index);

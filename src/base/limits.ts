@@ -1,7 +1,9 @@
 import { assert } from "./assert.ts";
+import { readableBatchBytesMax, readableHeadersMax } from "./limits-of-compression.ts";
 import { groupLagSeriesMax } from "./limits-of-kafka.ts";
 import { producerPartitionBytesMax } from "./limits-of-producers.ts";
 
+export * from "./limits-of-compression.ts";
 export * from "./limits-of-kafka.ts";
 export * from "./limits-of-producers.ts";
 
@@ -18,7 +20,7 @@ export const recordBytesMax: number = 1 * MiB;
 export const batchBytesMax: number = 2 * MiB;
 /** The content of one entry. Batches can become larger when their compressed records are erased. */
 export const entryPayloadBytesMax: number = batchBytesMax + 1 * MiB;
-/** One decompressed batch; protects against excessive compression. */
+/** A gzip batch after decompression, when it is appended; protects against excessive compression. */
 export const inflatedBatchBytesMax: number = 16 * MiB;
 /** Headers of one record. */
 export const recordHeadersMax = 1_000;
@@ -417,14 +419,16 @@ export const sseHeartbeatMs = 15_000;
 export const jsonDepthMax = 16;
 /** Brackets and commas of one record in JSON. Each header has at most five. */
 export const jsonMarksMax: number = 5 * recordHeadersMax + 100;
-/** An event for a web page: a record of maximum size with the longest JSON escapes. */
-export const httpEventCharsMax: number = 8 * recordBytesMax;
+/** A record that was read, as JSON: the largest one, with the longest escapes and the most headers. */
+export const recordJsonCharsMax: number = 6 * readableBatchBytesMax + 32 * readableHeadersMax;
 /** Records of one `POST /v1/records`. */
 export const httpRecordsMax = 10_000;
 /** Requests that an HTTP/1.1 connection may send before it reads the answers. */
 export const httpRequestsAheadMax = 1_000;
 /** A gRPC message: a batch of maximum size with its envelope. */
 export const grpcMessageBytesMax: number = batchBytesMax + 64 * KiB;
+/** A gRPC answer: the largest record of a compressed batch, with the tags of its headers. */
+export const grpcAnswerBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** The maximum of `setTimeout`, about 24 days. After a longer time, it would call back at once. */
 export const timerMsMax: number = 2 ** 31 - 1;
 /** A unary call of a client, including all attempts. */

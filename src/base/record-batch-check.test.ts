@@ -120,7 +120,7 @@ test("each rule of the header has its own error message", () => {
     ["CORRUPT_BATCH", /its header says 11/, changed((view) => view.setInt32(8, -1))],
     ["CORRUPT_BATCH", /last offset delta is 3/, changed(lastDelta(3))],
     ["CORRUPT_BATCH", /bytes after/, changed(lastDelta(1), count(2))],
-    ["CORRUPT_BATCH", /record 3 .* length/, changed(lastDelta(3), count(4))],
+    ["CORRUPT_BATCH", /has 3 records, but its header says 4/, changed(lastDelta(3), count(4))],
     ["INVALID_ARGUMENT", /at least one/, changed(lastDelta(-1), count(0))],
     ["INVALID_ARGUMENT", /transactional/, changed(attributes(0x10))],
     ["INVALID_ARGUMENT", /control/, changed(attributes(0x20))],

@@ -10,6 +10,7 @@ import {
   BATCH_MAGIC,
   BATCH_PREFIX_BYTES,
   corrupt,
+  isEmptiedBatch,
   readBatchHeader,
   recordTooLarge,
   tooManyHeaders,
@@ -45,6 +46,8 @@ export function validateBatchHeader(bytes: Uint8Array): BatchHeader {
   checkAttributes(header.attributes);
   checkCounts(header);
   checkNumbers(header);
+  // The log would take it for a batch whose records were removed.
+  if (isEmptiedBatch(bytes)) throw corrupt("a batch has no bytes after its header");
   return header;
 }
 

@@ -1,4 +1,9 @@
-import { inflatedBatchBytesMax } from "./limits.ts";
+import {
+  inflatedBatchBytesMax,
+  readableHeadersMax,
+  recordBytesMax,
+  recordHeadersMax,
+} from "./limits.ts";
 import { ProglogError } from "./errors.ts";
 import {
   BATCH_ATTRIBUTES,
@@ -114,6 +119,17 @@ export class RecordCursor {
     return this.#reader.end - this.#reader.at;
   }
 
+  /** The size of the current record's key, value and headers, with the length fields of the headers. */
+  get contentBytes(): number {
+    const keyAndValue = this.keyEnd - this.keyStart + (this.valueEnd - this.valueStart);
+    return keyAndValue + (this.#reader.at - this.headersStart);
+  }
+
+  /** Whether the current record is at or beyond the limits of an append. */
+  get isOversized(): boolean {
+    return this.contentBytes > recordBytesMax || this.headerCount > recordHeadersMax;
+  }
+
   /**
    * The claimed size of the next record with its length field. NaN if the length is invalid or
    * truncated.
@@ -159,6 +175,11 @@ export class RecordCursor {
       if (reader.at !== reader.end)
         throw corrupt("a batch has additional bytes after its last record");
       return false;
+    }
+    if (reader.at === reader.end) {
+      throw corrupt(
+        `a batch has ${this.#ordinal} records, but its header says ${this.#recordCount}`,
+      );
     }
     const length = reader.read();
     const end = reader.at + length;
@@ -212,6 +233,12 @@ export class RecordCursor {
     const delta = reader.read();
     reader.at = start;
     return delta;
+  }
+
+  /** The current record. Its key and values are views. */
+  record(): DecodedRecord {
+    const { offset, timestampMs } = this;
+    return { offset, timestampMs, key: this.key(), value: this.value(), headers: this.headers() };
   }
 
   /** The key of the current record, as a view. */
@@ -280,6 +307,10 @@ export class RecordCursor {
     const count = reader.at < end ? reader.read() : NaN;
     // A header has at least two bytes, so a wrong count cannot cause a long loop.
     if (!(count >= 0 && 2 * count <= end - reader.at)) throw this.#broken("header count");
+    if (count > readableHeadersMax) {
+      const message = `a record has ${count} headers; at most ${readableHeadersMax} can be read`;
+      throw new ProglogError("BATCH_TOO_LARGE", message);
+    }
     this.headerCount = count;
     this.headersStart = reader.at;
     for (let i = 0; i < count; i++) {
@@ -306,15 +337,7 @@ export function decodeBatch(bytes: Uint8Array, options: ReadBatchOptions = {}): 
   const records: DecodedRecord[] = [];
   const cursor = new RecordCursor(options);
   cursor.open(bytes);
-  while (cursor.next()) {
-    records.push({
-      offset: cursor.offset,
-      timestampMs: cursor.timestampMs,
-      key: cursor.key(),
-      value: cursor.value(),
-      headers: cursor.headers(),
-    });
-  }
+  while (cursor.next()) records.push(cursor.record());
   return records;
 }
 

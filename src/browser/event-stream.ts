@@ -17,19 +17,28 @@ export async function* readEvents(
 ): AsyncGenerator<ServerSentEvent, void, undefined> {
   const decoder = new TextDecoder();
   const reader = body.getReader();
-  let rest = "";
+  /** The beginning of the next event. It is joined once, because it may have thousands of parts. */
+  let parts: string[] = [];
+  let chars = 0;
+  /** A line end at the end of the last chunk, which may be the first of the two after an event. */
+  let lineEnd = "";
   try {
     for (;;) {
       const { done, value } = await reader.read();
       if (done) return;
-      const blocks = (rest + decoder.decode(value, { stream: true })).split("\n\n");
-      rest = blocks.pop() ?? "";
-      if (rest.length > limits.httpEventCharsMax) {
-        throw new ProglogError("INTERNAL", "the server sent an event that is too large");
-      }
+      const blocks = (lineEnd + decoder.decode(value, { stream: true })).split("\n\n");
+      const rest = blocks.pop() ?? "";
       for (const block of blocks) {
-        const event = parseEvent(block);
+        const event = parseEvent(parts.join("") + block);
+        parts = [];
+        chars = 0;
         if (event !== undefined) yield event;
+      }
+      lineEnd = rest.endsWith("\n") ? "\n" : "";
+      parts.push(rest.slice(0, rest.length - lineEnd.length));
+      chars += rest.length;
+      if (chars > limits.recordJsonCharsMax) {
+        throw new ProglogError("INTERNAL", "the server sent an event that is too large");
       }
     }
   } finally {

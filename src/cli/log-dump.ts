@@ -1,6 +1,6 @@
-import { recordToJson } from "../api/index.ts";
-import { inflateBounded } from "../compression/index.ts";
-import { decodeBatch, isEmptiedBatch, readBatchHeader } from "../base/index.ts";
+import { isUnreadable, openBatch } from "../compression/index.ts";
+import { isEmptiedBatch, readBatchHeader } from "../base/index.ts";
+import type { ProglogError } from "../base/index.ts";
 import {
   decodeRemovals,
   decodeTopicChange,
@@ -13,7 +13,9 @@ import type { Entry, Log, PartitionId, TopicChange } from "../log/index.ts";
 import { EXIT } from "./exit-codes.ts";
 import { readableEntries } from "./log-entries.ts";
 import { openOffline } from "./offline.ts";
-import { inSnakeCase } from "./output.ts";
+import { inSnakeCase, jsonOf } from "./output.ts";
+import type { Output } from "./output.ts";
+import { writeRecord } from "./record-output.ts";
 import type { Context } from "./run.ts";
 
 export interface DumpOptions {
@@ -24,7 +26,7 @@ const TYPE_NAMES = new Map(
   Object.entries(ENTRY_TYPE).map(([name, type]) => [type, inSnakeCase(name)]),
 );
 
-/** Prints all readable entries. Reports damage on standard error, and continues after it. */
+/** Prints all readable entries. Reports damage and unreadable batches on standard error, and continues after them. */
 export async function dump(
   context: Context,
   directory: string,
@@ -34,16 +36,60 @@ export async function dump(
   await using data = await openOffline(context, directory, "read");
   const { log } = data;
   let exitCode: number = EXIT.done;
-  const entries = readableEntries(log, signal, (error) => {
+  const report = (error: ProglogError): void => {
     context.report(error);
     exitCode = EXIT.failed;
-  });
+  };
+  const entries = readableEntries(log, signal, report);
   const lines = new EntryLines(log, await topicsAtStart(log), options.records ?? false);
   for await (const group of entries) {
-    for (const entry of group) out.json(lines.next(entry));
+    for (const entry of group) {
+      const line = lines.next(entry);
+      if (options.records === true) await writeWithRecords(out, line, report);
+      else out.json(line);
+    }
     if (out.isFull) await out.flush();
   }
   return exitCode;
+}
+
+/** An entry or a part of one. `records` is their batch. */
+interface Line {
+  readonly [name: string]: unknown;
+  readonly parts?: readonly Line[];
+  readonly records?: Uint8Array;
+}
+
+/** Writes record by record, because those of one entry may not fit into a string. */
+async function writeWithRecords(
+  out: Output,
+  { parts, records, ...facts }: Line,
+  report: (error: ProglogError) => void,
+  suffix = "\n",
+): Promise<void> {
+  out.text(jsonOf(facts).slice(0, -1));
+  if (parts !== undefined) {
+    out.text(',"parts":[');
+    for (const [index, part] of parts.entries()) {
+      await writeWithRecords(out, part, report, index < parts.length - 1 ? "," : "");
+    }
+    out.text("]");
+  }
+  try {
+    if (records !== undefined) await writeRecords(out, records);
+  } catch (error) {
+    if (!isUnreadable(error)) throw error;
+    out.text(`,"unreadable":${JSON.stringify(error.code)}`);
+    report(error);
+  }
+  out.text(`}${suffix}`);
+}
+
+async function writeRecords(out: Output, batch: Uint8Array): Promise<void> {
+  const cursor = await openBatch(batch);
+  out.text(',"records":[');
+  while (cursor.next()) await writeRecord(out, cursor, cursor.unreadBytes > 0 ? "," : "");
+  out.text("]");
 }
 
 /** The topics before the first entry, as far as they are readable. */
@@ -66,7 +112,7 @@ class EntryLines {
     this.#withRecords = withRecords;
   }
 
-  next(entry: Entry): unknown {
+  next(entry: Entry): Line {
     const { index, term, baseOffset, appendedAt, recordCount, payload } = entry;
     const type = TYPE_NAMES.get(entry.type);
     const line = { index, term, type, baseOffset, appendedAt, recordCount, bytes: payload.length };
@@ -125,9 +171,6 @@ class EntryLines {
     const { producerId, producerEpoch, baseSequence, attributes } = readBatchHeader(batch);
     const stamp = producerId < 0 ? {} : { producerId, producerEpoch, baseSequence };
     if (!this.#withRecords) return { attributes, ...stamp };
-    const records = decodeBatch(batch, { inflate: inflateBounded }).map(
-      (record) => JSON.parse(recordToJson(record)) as unknown,
-    );
-    return { attributes, ...stamp, records };
+    return { attributes, ...stamp, records: batch };
   }
 }

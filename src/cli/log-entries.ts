@@ -1,4 +1,5 @@
-import { ProglogError } from "../base/index.ts";
+import { isCompressed, ProglogError } from "../base/index.ts";
+import { inflateBatch, isUnreadable } from "../compression/index.ts";
 import { ENTRY_TYPE, offsetsOf, partsOf } from "../log/index.ts";
 import type { DamagedRange, Entry, Log, Partition } from "../log/index.ts";
 import { READ_BYTES } from "./offline.ts";
@@ -68,4 +69,34 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
     for (const each of partitions) found(each, each.nextOffset, each.nextOffset);
   }
   return gaps;
+}
+
+/** Records that are stored as their producer sent them, and cannot be decoded. */
+export interface UnreadableBatch extends TopicGap {
+  readonly reason: string;
+}
+
+/** Decodes all compressed batches of the present topics, except deleted and wholly erased ones. */
+export async function findUnreadable(log: Log, signal: AbortSignal): Promise<UnreadableBatch[]> {
+  const found: UnreadableBatch[] = [];
+  if (log.topics.size === 0) return found;
+  for await (const entries of readableEntries(log, signal, () => undefined)) {
+    const parts = entries.flatMap(({ type, payload }) =>
+      type === ENTRY_TYPE.topicRecords ? partsOf(payload) : [],
+    );
+    for (const part of parts.filter(({ batch }) => isCompressed(batch))) {
+      const partition = log.topics.partition(part);
+      const { from, to } = offsetsOf(part.batch);
+      if (partition === undefined || to <= partition.lowestOffset) continue;
+      const [erased] = log.topics.erasures.within(part, { from, to });
+      if (erased?.from === from && erased.to === to) continue;
+      await inflateBatch(part.batch).catch((error: unknown) => {
+        if (!isUnreadable(error)) throw error;
+        const topic = partition.topic.name;
+        const reason = error.message;
+        found.push({ topic, partition: part.partition, fromOffset: from, toOffset: to, reason });
+      });
+    }
+  }
+  return found;
 }

@@ -1,10 +1,8 @@
-import { recordToJson } from "../api/index.ts";
-import { inflateBounded } from "../compression/index.ts";
+import { openBatch } from "../compression/index.ts";
 import {
   BATCH_OVERHEAD_BYTES,
   batchCodec,
   batchEndOffset,
-  decodeBatch,
   DEFAULT_TOPIC,
   hasErasedRecords,
   offsetOutOfRange,
@@ -18,6 +16,7 @@ import type { DurableRecords, Log } from "../log/index.ts";
 import { EXIT } from "./exit-codes.ts";
 import { findTopicGaps } from "./log-entries.ts";
 import { openOffline, READ_BYTES, skipDamage } from "./offline.ts";
+import { writeRecord } from "./record-output.ts";
 import type { Context } from "./run.ts";
 
 export interface ExportOptions extends TopicPartition {
@@ -25,7 +24,7 @@ export interface ExportOptions extends TopicPartition {
   readonly format: "ndjson" | "batches";
 }
 
-/** Writes all readable records of a topic. Reports damage on standard error, and continues after it. */
+/** Writes all readable records of a topic. Reports damage and unreadable batches on standard error, and continues after them. */
 export async function exportLog(
   context: Context,
   directory: string,
@@ -50,7 +49,7 @@ export async function exportLog(
         limitOffset,
       })) {
         if (options.format === "batches") out.write(toExport(batch));
-        else writeRecords(context, batch, from);
+        else await writeRecords(context, batch, from);
         offset = batchEndOffset(batch);
       }
     } catch (caught) {
@@ -69,9 +68,12 @@ function toExport(batch: Uint8Array): Uint8Array {
   return replaceRecords(batch, batch.subarray(BATCH_OVERHEAD_BYTES), batchCodec(batch));
 }
 
-function writeRecords({ out }: Context, batch: Uint8Array, from: number): void {
-  for (const record of decodeBatch(batch, { inflate: inflateBounded })) {
-    if (record.offset >= from) out.line(recordToJson(record));
+async function writeRecords({ out }: Context, batch: Uint8Array, from: number): Promise<void> {
+  const cursor = await openBatch(batch);
+  cursor.skipTo(from);
+  while (cursor.next()) {
+    const written = writeRecord(out, cursor, "\n");
+    if (written !== undefined) await written;
   }
 }
 

@@ -3,22 +3,23 @@ import { addAbortSignal } from "node:stream";
 import { startReplica } from "../agent/index.ts";
 import type { DataLog } from "../agent/index.ts";
 import { readRecordLine } from "../api/index.ts";
-import { inflateBounded } from "../compression/index.ts";
+import { openBatch } from "../compression/index.ts";
 import {
   BatchBuilder,
   batchSizeAt,
-  decodeBatch,
   DEFAULT_TOPIC,
+  isCompressed,
   limits,
   membersOf,
   ProglogError,
   unknownPartition,
   validateBatch,
+  validateBatchHeader,
 } from "../base/index.ts";
 import type { RecordInput, TopicPartition } from "../base/index.ts";
 import { connectTo } from "./client-options.ts";
 import type { ConnectionOptions } from "./client-options.ts";
-import { toAppend } from "./copied-record.ts";
+import { oversizedBatch, toAppend } from "./copied-record.ts";
 import { counted } from "./counted.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines } from "./lines.ts";
 import { openOffline } from "./offline.ts";
@@ -65,7 +66,9 @@ export async function importLog(
   const name = isStandardInput ? "standard input" : typedPath(file);
   const source = isStandardInput ? context.stdin() : createReadStream(name);
   const chunks = readable(addAbortSignal(context.signal, source) as AsyncIterable<Buffer>, name);
-  const records = options.format === "ndjson" ? jsonRecords(chunks, name) : batchRecords(chunks);
+  const isTopic = options.topic !== DEFAULT_TOPIC;
+  const records =
+    options.format === "ndjson" ? jsonRecords(chunks, name, isTopic) : batchRecords(chunks);
   if (address !== undefined) await intoServer(context, records, address, options);
   else if (dataDir !== undefined) await intoDirectory(context, records, dataDir, options);
   return undefined;
@@ -121,6 +124,14 @@ async function intoDirectory(
       return appended;
     },
     send: async (record) => {
+      const place = `record ${appended + builder.count + 1} of the input`;
+      const oversized = topic === DEFAULT_TOPIC ? undefined : oversizedBatch(record, place);
+      if (oversized !== undefined) {
+        await append();
+        await replica.appendBatch(oversized, to);
+        appended += 1;
+        return;
+      }
       if (builder.add(record, Date.now())) return;
       await append();
       builder.add(record, Date.now());
@@ -185,29 +196,34 @@ async function* readable(chunks: AsyncIterable<Buffer>, name: string): AsyncGene
   }
 }
 
+/** The export of a topic can have oversized records. */
 async function* jsonRecords(
   chunks: AsyncIterable<Buffer>,
   name: string,
+  isTopic: boolean,
 ): AsyncGenerator<RecordInput> {
+  const lineBytesMax = isTopic ? limits.recordJsonCharsMax : JSON_LINE_BYTES_MAX;
+  const headersMax = isTopic ? limits.readableHeadersMax : limits.recordHeadersMax;
   let lineNumber = 0;
-  for await (const line of readTextLines(chunks, name, JSON_LINE_BYTES_MAX)) {
+  for await (const line of readTextLines(chunks, name, lineBytesMax)) {
     lineNumber += 1;
-    const record = readRecordLine(line, `line ${lineNumber}`);
+    const record = readRecordLine(line, `line ${lineNumber}`, headersMax);
     if (record !== undefined) yield record;
   }
 }
 
 /** Reads consecutive batches, and checks each completely. */
 async function* batchRecords(chunks: AsyncIterable<Buffer>): AsyncGenerator<RecordInput> {
-  const inflate = inflateBounded;
   let rest: Buffer = Buffer.alloc(0);
   for await (const chunk of chunks) {
     rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
     for (let size = wholeBatchBytes(rest); size > 0; size = wholeBatchBytes(rest)) {
       const batch = rest.subarray(0, size);
       rest = rest.subarray(size);
-      validateBatch(batch, { inflate });
-      for (const record of decodeBatch(batch, { inflate })) yield toAppend(record);
+      if (isCompressed(batch)) validateBatchHeader(batch);
+      else validateBatch(batch);
+      const cursor = await openBatch(batch);
+      while (cursor.next()) yield toAppend(cursor.record());
     }
   }
   // The rest is not a complete batch: this throws the reason.

@@ -1,11 +1,11 @@
 import { EXIT } from "./exit-codes.ts";
-import { findTopicGaps } from "./log-entries.ts";
+import { findTopicGaps, findUnreadable } from "./log-entries.ts";
 import { openOffline } from "./offline.ts";
 import type { Context } from "./run.ts";
 
 /**
  * Reads the whole log, and prints each damaged range with its file, bytes and lost offsets, and the missing offsets of
- * topics.
+ * topics. Unreadable batches are listed too. They are no damage: the log has what their producer sent.
  */
 export async function verify(context: Context, directory: string): Promise<number> {
   const { out, json, signal } = context;
@@ -16,12 +16,22 @@ export async function verify(context: Context, directory: string): Promise<numbe
     ranges.map((range) => ({ file, ...range })),
   );
   const topicGaps = await findTopicGaps(log, signal);
+  const unreadable = await findUnreadable(log, signal);
   const isWhole = damage.length === 0 && topicGaps.length === 0;
   const { lowestOffset, syncedOffset: nextOffset, sizeBytes, segmentCount, firstIndex } = log;
   if (json) {
     const { tornBytes, stateLost } = log.recovery;
     const size = { segmentCount, sizeBytes, firstIndex, nextIndex: log.lastIndex + 1 };
-    out.json({ ...size, lowestOffset, nextOffset, tornBytes, stateLost, damage, topicGaps });
+    out.json({
+      ...size,
+      lowestOffset,
+      nextOffset,
+      tornBytes,
+      stateLost,
+      damage,
+      topicGaps,
+      ...(unreadable.length > 0 && { unreadable }),
+    });
   } else {
     for (const { file, position, endPosition, fromOffset, toOffset } of damage) {
       const lost = `offsets ${fromOffset} to ${toOffset - 1} are lost`;
@@ -31,6 +41,9 @@ export async function verify(context: Context, directory: string): Promise<numbe
     for (const { topic, partition, fromOffset, toOffset } of topicGaps) {
       const lost = `offsets ${fromOffset} to ${toOffset - 1} are lost`;
       out.line(`topic ${topic}, partition ${partition}: ${lost}`);
+    }
+    for (const { topic, partition, reason } of unreadable) {
+      out.line(`topic ${topic}, partition ${partition}: ${reason}`);
     }
     const extent = `${segmentCount} segments, ${sizeBytes} bytes, ${nextOffset - lowestOffset} offsets`;
     const where = nextOffset > lowestOffset ? ` (${lowestOffset} to ${nextOffset - 1})` : "";

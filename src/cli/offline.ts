@@ -1,6 +1,7 @@
 import { openDataLog, SETTINGS } from "../agent/index.ts";
 import type { DataLog } from "../agent/index.ts";
 import { ProglogError } from "../base/index.ts";
+import { isUnreadable } from "../compression/index.ts";
 import type { Context } from "./run.ts";
 import { typedPath } from "./typed.ts";
 
@@ -26,11 +27,12 @@ export function openOffline(
   return openDataLog(settings, { mustExist: readOnly, readOnly, offline: true, observer });
 }
 
-/** Reports damage and returns the offset after it, from `detail` of the error. Rethrows all other errors. */
+/** Reports damage or an unreadable batch, and returns the offset after it, from `detail` of the error. Rethrows all other errors. */
 export function skipDamage(caught: unknown, detail: string, context: Context): number {
   const error = ProglogError.from(caught);
   const next = Number(error.details[detail]);
-  if (error.code !== "DATA_LOSS" || !Number.isSafeInteger(next)) throw caught;
+  const isSkipped = error.code === "DATA_LOSS" || isUnreadable(caught);
+  if (!isSkipped || !Number.isSafeInteger(next)) throw caught;
   context.report(error);
   return next;
 }

@@ -53,9 +53,14 @@ export class Output {
     this.#add(Buffer.from(`${printableLines(text)}\n`));
   }
 
+  /** The same for a part of a line. */
+  text(text: string): void {
+    this.#add(Buffer.from(printableLines(text)));
+  }
+
   /** Writes one line of JSON. Names become `snake_case`, as in the HTTP API. */
   json(value: unknown): void {
-    this.line(JSON.stringify(namesInSnakeCase(value)));
+    this.line(jsonOf(value));
   }
 
   /** Whether a loop should `await flush()` before the next write. */
@@ -115,6 +120,11 @@ function unwritable(cause: Error): ProglogError {
 
 /** Fields whose objects have names that users chose: the settings of a topic, and the tags of a member. */
 const NAMED_BY_USERS: ReadonlySet<string> = new Set(["settings", "tags"]);
+
+/** The text of `Output.json`. */
+export function jsonOf(value: unknown): string {
+  return JSON.stringify(namesInSnakeCase(value));
+}
 
 function namesInSnakeCase(value: unknown): unknown {
   if (Array.isArray(value)) return value.map(namesInSnakeCase);

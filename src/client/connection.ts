@@ -34,7 +34,7 @@ import { tlsNameOf } from "./tls-name.ts";
 
 const CHANNEL_OPTIONS: ChannelOptions = {
   "grpc.max_send_message_length": limits.grpcMessageBytesMax,
-  "grpc.max_receive_message_length": limits.grpcMessageBytesMax,
+  "grpc.max_receive_message_length": limits.grpcAnswerBytesMax,
   "grpc-node.flow_control_window": limits.clientWindowBytes,
   "grpc.initial_reconnect_backoff_ms": limits.retryDelayMsMin,
   "grpc.max_reconnect_backoff_ms": limits.reconnectDelayMsMax,

@@ -1,10 +1,8 @@
-import { inflateBounded, inflateWhole } from "../compression/index.ts";
+import { inflateBatch } from "../compression/index.ts";
 import {
-  BATCH_OVERHEAD_BYTES,
-  batchCodec,
   checkBatchChecksum,
   isCompressed,
-  limits,
+  readBatchHeader,
   readError,
   RecordCursor,
 } from "../base/index.ts";
@@ -27,11 +25,6 @@ export interface RecordStreamSource {
  * methods costs 0.3 µs per record, more than everything else, so later records share a prototype.
  */
 const PLAIN_RECORDS = 10_000;
-/**
- * Larger compressed batches are decompressed without blocking the event loop. For smaller ones, the
- * detour would take longer than the work.
- */
-const INFLATED_AT_ONCE_BYTES_MAX = 4 * 1024;
 const DONE: IteratorReturnResult<undefined> = { done: true, value: undefined };
 
 /**
@@ -46,10 +39,8 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   #isReturned = false;
   /** Removes the listeners from the caller's signals, which may live as long as the program. */
   #forget: () => void = () => undefined;
-  readonly #cursor = new RecordCursor({
-    inflate: (block, bytesMax, codec) => this.#inflated ?? inflateBounded(block, bytesMax, codec),
-  });
-  /** The records of the next batch, if they were decompressed in advance. */
+  readonly #cursor = new RecordCursor({ inflate: () => this.#inflated as Uint8Array });
+  /** The records of the next batch if it is compressed. They are decompressed before it is opened. */
   #inflated: Uint8Array | undefined;
   #messages: BatchSource | undefined;
   #from = 0;
@@ -177,7 +168,8 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     const cursor = this.#cursor;
     while (!this.#isOpen || !cursor.next()) {
       const batch = this.#batches[this.#nextBatch];
-      if (batch === undefined || (isLarge(batch) && this.#inflated === undefined)) return undefined;
+      if (batch === undefined || (isCompressed(batch) && this.#inflated === undefined))
+        return undefined;
       this.#nextBatch += 1;
       this.#openBatch(batch);
     }
@@ -190,12 +182,12 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     return recordAt(cursor, this.#term);
   }
 
-  /** Decompresses the next batch if it is large. Returns false if there is no such batch. */
+  /** Decompresses the next batch. Returns false if there is no such batch. */
   async #inflateNext(): Promise<boolean> {
     const batch = this.#batches[this.#nextBatch];
-    if (batch === undefined || !isLarge(batch)) return false;
-    const block = batch.subarray(BATCH_OVERHEAD_BYTES);
-    this.#inflated = await inflateWhole(block, limits.inflatedBatchBytesMax, batchCodec(batch));
+    if (batch === undefined) return false;
+    checkBatchChecksum(batch, readBatchHeader(batch));
+    this.#inflated = (await inflateBatch(batch)).records;
     return true;
   }
 
@@ -204,15 +196,11 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     const header = this.#cursor.open(batch);
     this.#inflated = undefined;
     // The producer made this checksum, so it covers the whole way of the record.
-    checkBatchChecksum(batch, header);
+    if (!isCompressed(batch)) checkBatchChecksum(batch, header);
     this.#term = header.leaderEpoch;
     this.#cursor.skipTo(this.#from);
     this.#isOpen = true;
   }
-}
-
-function isLarge(batch: Uint8Array): boolean {
-  return isCompressed(batch) && batch.length > INFLATED_AT_ONCE_BYTES_MAX;
 }
 
 function ignore(): void {

@@ -4,9 +4,11 @@ import {
   decodeConsumeResponse,
   decodeGetOffsetsResponse,
   decodeLinearizableOffsets,
+  decodeProduceAllResponse,
   decodeProduceResponse,
   encodeConsumeRequest,
   encodeGetOffsetsRequest,
+  encodeProduceAllRequest,
   encodeProduceRequest,
   type LogMethodName,
   type Offsets,
@@ -224,6 +226,22 @@ export class Topic {
     this.#calls.acknowledged(this.#target, answer);
     const { baseOffset, term, timestampMs, duplicate } = answer;
     return { offset: baseOffset, term, timestampMs, duplicate };
+  }
+
+  /** @private For `proglog mirror`: appends a RecordBatch to a topic, at this offset or not at all. */
+  async produceBatch(
+    batch: Uint8Array,
+    expectedOffset: number,
+    signal?: AbortSignal,
+  ): Promise<void> {
+    const request = encodeProduceAllRequest([{ ...this.#target, batch, expectedOffset }]);
+    const { connection, appends: turns } = this.#calls;
+    const answers = await this.#calls.attempts(
+      { signal, isRepeatable: isNotAppended, turns },
+      (timeoutMs) =>
+        connection.unary("ProduceAll", request, decodeProduceAllResponse, { signal, timeoutMs }),
+    );
+    for (const answer of answers) this.#calls.acknowledged(this.#target, answer);
   }
 
   /**

@@ -4,4 +4,13 @@
  * `base` reads and checks batches, also in browsers. In Node it gets the functions that decompress
  * them from this folder. Every call limits the decompressed size.
  */
-export { inflateBounded, inflateInPieces, inflateWhole } from "./inflate.ts";
+export { inflateBounded, inflateInPieces } from "./inflate.ts";
+export { encodeLz4 } from "./lz4-encoder.ts";
+export {
+  cursorIn,
+  inflateBatch,
+  type InflatedBatch,
+  inflateSmallBatch,
+  isUnreadable,
+  openBatch,
+} from "./stored-batch.ts";

@@ -2,11 +2,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import fc from "fast-check";
-import { asLz4, asSnappy } from "../../test/support/compressed.ts";
-import { HAS_ZSTD, JAVA_BATCHES, SAMPLE, SAMPLES } from "../../test/support/compressed-samples.ts";
+import { asLz4, asSnappy, asZstd, SKIPPABLE_FRAME } from "../../test/support/compressed.ts";
+import { JAVA_BATCHES, SAMPLE, SAMPLES } from "../../test/support/compressed-samples.ts";
 import type { Sample } from "../../test/support/compressed-samples.ts";
-import { BATCH_CODEC, decodeBatch, limits, ProglogError, validateBatch } from "../base/index.ts";
+import { BATCH_CODEC, limits, ProglogError } from "../base/index.ts";
 import { inflateBounded, inflateInPieces, inflateWhole } from "./inflate.ts";
+import { encodeLz4 } from "./lz4-encoder.ts";
+import { openBatch } from "./stored-batch.ts";
 
 const BYTES_MAX = 3_000_000;
 const short = gzipSync("short ".repeat(1_000));
@@ -31,11 +33,10 @@ async function outcomeOf(block: Uint8Array, bytesMax: number, codec?: number): P
     await inflateInPieces(block, { bytesMax, take, codec });
     return Buffer.concat(pieces);
   };
-  const ways = [
-    async () => Promise.resolve(inflateBounded(block, bytesMax, codec)),
-    () => inflateWhole(block, bytesMax, codec),
-    inPieces,
-  ];
+  const ways = [() => inflateWhole(block, bytesMax, codec), inPieces];
+  if (codec !== BATCH_CODEC.zstd) {
+    ways.push(async () => Promise.resolve(inflateBounded(block, bytesMax, codec)));
+  }
   const [first, ...others] = await Promise.all(
     ways.map((inflate) =>
       inflate().then(
@@ -57,7 +58,7 @@ for (const [name, block] of Object.entries(BLOCKS)) {
 
 const readable: readonly Sample[] = [
   { name: "gzip", codec: BATCH_CODEC.gzip, block: gzipSync(SAMPLE) },
-  ...SAMPLES.filter(({ codec }) => codec !== BATCH_CODEC.zstd || HAS_ZSTD),
+  ...SAMPLES,
 ];
 for (const { name, codec, block } of readable) {
   test(`blocks of other libraries are decompressed, up to the limit: ${name}`, async () => {
@@ -87,21 +88,58 @@ for (const { name, codec, block } of readable) {
   });
 }
 
-test("batches of Kafka's Java client are read", () => {
+test("batches of Kafka's Java client are read", async () => {
   for (const [codec, batch] of Object.entries(JAVA_BATCHES)) {
-    const read = (): string[] =>
-      decodeBatch(batch, { inflate: inflateBounded }).map(({ key }) =>
-        String(Buffer.from(key ?? [])),
-      );
-    if (codec === "zstd" && !HAS_ZSTD) {
-      const version = process.version.replaceAll(".", "\\.");
-      const message = new RegExp(`zstd, which needs Node 22\\.15 .* ${version}$`);
-      assert.throws(read, { code: "UNSUPPORTED_COMPRESSION", message });
-      continue;
-    }
-    assert.deepEqual(read(), ["key-0", "key-1", "key-2"], codec);
-    validateBatch(batch, { inflate: inflateBounded });
+    const cursor = await openBatch(batch);
+    const keys: string[] = [];
+    while (cursor.next()) keys.push(String(Buffer.from(cursor.key() ?? [])));
+    assert.deepEqual(keys, ["key-0", "key-1", "key-2"], codec);
   }
+});
+
+for (const { name, codec, block } of SAMPLES.filter((each) => each.codec !== BATCH_CODEC.snappy)) {
+  test(`frames follow each other, also empty and skippable ones: ${name}`, async () => {
+    const empty = (codec === BATCH_CODEC.lz4 ? encodeLz4 : asZstd)(new Uint8Array());
+    const frames = Buffer.concat([SKIPPABLE_FRAME, block, empty, block, SKIPPABLE_FRAME]);
+    const twice = Buffer.concat([SAMPLE, SAMPLE]);
+    assert.deepEqual(await outcomeOf(frames, twice.length, codec), twice);
+    assert.equal(await outcomeOf(frames, twice.length - 1, codec), "BATCH_TOO_LARGE");
+    assert.equal(await outcomeOf(frames.subarray(0, -1), BYTES_MAX, codec), "CORRUPT_BATCH");
+    assert.deepEqual(await outcomeOf(empty, BYTES_MAX, codec), Buffer.alloc(0));
+  });
+}
+
+test("streams of snappy-java follow each other", async () => {
+  const raw = asSnappy(Buffer.from("text"));
+  const head = Buffer.from("82534e41505059000000000100000001000000", "hex");
+  const stream = Buffer.concat([head, Uint8Array.of(raw.length), raw]);
+  const outcome = await outcomeOf(Buffer.concat([stream, stream]), 100, BATCH_CODEC.snappy);
+  assert.equal(String(outcome), "texttext");
+});
+
+test("a linked lz4 block repeats bytes of the block before it", async () => {
+  const frame = Buffer.from(
+    "04224d184040c0" + "0400008061626364" + "050000000004001021" + "00000000",
+    "hex",
+  );
+  assert.equal(String(await outcomeOf(frame, 100, BATCH_CODEC.lz4)), "abcdabcd!");
+});
+
+test("zstd with a window of 1 GiB needs only the memory of its content", async () => {
+  assert.deepEqual(await outcomeOf(asZstd(SAMPLE, 30), BYTES_MAX, BATCH_CODEC.zstd), SAMPLE);
+});
+
+test("the lz4 encoder writes what the decoder reads", () => {
+  const anyRun = fc.tuple(fc.uint8Array({ minLength: 1, maxLength: 300 }), fc.nat(700));
+  fc.assert(
+    fc.property(fc.array(anyRun, { maxLength: 5 }), (runs) => {
+      const bytes = Buffer.concat(runs.map(([pattern, length]) => Buffer.alloc(length, pattern)));
+      const decoded = inflateBounded(encodeLz4(bytes), BYTES_MAX, BATCH_CODEC.lz4);
+      assert.deepEqual(Buffer.from(decoded), bytes);
+    }),
+    { seed: 1 },
+  );
+  assert.ok(encodeLz4(SAMPLE).length < SAMPLE.length / 8);
 });
 
 test("an unknown codec is not supported", async () => {

@@ -1,17 +1,27 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { BATCH_CODEC, limits, Turns, unsupportedCompression } from "../base/index.ts";
+import {
+  BATCH_CODEC,
+  claimedInflatedBytes,
+  limits,
+  Turns,
+  unsupportedCompression,
+} from "../base/index.ts";
 import type { InflateInPiecesOptions } from "../base/index.ts";
+import { gunzipInPool, gunzipNow } from "./gzip.ts";
 import { decodeLz4 } from "./lz4.ts";
 import { LzOutput } from "./lz-output.ts";
 import type { LzDecoder } from "./lz-output.ts";
 import { decodeSnappy } from "./snappy.ts";
-import { GZIP, inflateInPool, inflateNow, zstd } from "./zlib-codecs.ts";
-import type { ZlibCodec } from "./zlib-codecs.ts";
 
 /** The limit applies to the whole process, because its thread pool does the work. */
 const turns: Turns = new Turns(limits.inflationsMax);
 
-/** Decoders in JavaScript; `node:zlib` has the others. */
+/** For gzip up to these sizes, the detour through the thread pool takes longer than the work. */
+const SHORT_BLOCK_BYTES_MAX = 4 * 1024;
+const SHORT_RESULT_BYTES_MAX = 256 * 1024;
+
+let zstd: { inflateZstd(block: Uint8Array, bytesMax: number): Promise<Uint8Array> } | undefined;
+
 const LZ_DECODERS: ReadonlyMap<number, LzDecoder> = new Map([
   [BATCH_CODEC.snappy, decodeSnappy],
   [BATCH_CODEC.lz4, decodeLz4],
@@ -20,34 +30,38 @@ const LZ_DECODERS: ReadonlyMap<number, LzDecoder> = new Map([
 /**
  * Decompresses the records of a batch synchronously, to at most `bytesMax` bytes. Only for tools and
  * for short blocks, because it blocks the event loop. Throws `BATCH_TOO_LARGE` beyond the limit,
- * `CORRUPT_BATCH` if the block is not exactly one stream of its codec, and `UNSUPPORTED_COMPRESSION`
- * for an unknown codec, and for zstd before Node 22.15.
+ * `CORRUPT_BATCH` if the block does not consist of whole frames of its codec, and
+ * `UNSUPPORTED_COMPRESSION` for an unknown codec, and for zstd, whose decoder loads asynchronously.
  */
 export function inflateBounded(
   block: Uint8Array,
   bytesMax: number,
   codec: number = BATCH_CODEC.gzip,
 ): Uint8Array {
-  const decode = LZ_DECODERS.get(codec);
-  if (decode === undefined) return inflateNow(zlibCodec(codec), block, bytesMax);
+  if (codec === BATCH_CODEC.gzip) return gunzipNow(block, bytesMax);
   const output = new LzOutput(bytesMax);
-  const steps = decode(block, output);
+  const steps = lzDecoder(codec)(block, output);
   while (steps.next().done !== true);
   return output.view(0, output.length);
 }
 
 /**
  * Decompresses the records of a batch in pieces of `limits.inflatedPieceBytes`, without blocking the
- * event loop: in the thread pool, or piece by piece. At most `limits.inflationsMax` blocks are
+ * event loop: in another thread, or piece by piece. At most `limits.inflationsMax` blocks are
  * decompressed at once in this process; the others wait in order. Rejects with the errors of
  * `inflateBounded`, or with the error that `take` throws.
  */
-export function inflateInPieces(block: Uint8Array, options: InflateInPiecesOptions): Promise<void> {
-  const { bytesMax, take, codec = BATCH_CODEC.gzip } = options;
-  return turns.run(() => {
-    const decode = LZ_DECODERS.get(codec);
-    if (decode === undefined) return inflateInPool(zlibCodec(codec), block, bytesMax, take);
-    return decodeInTurns(decode, block, new LzOutput(bytesMax), take);
+export async function inflateInPieces(
+  block: Uint8Array,
+  { bytesMax, take, codec = BATCH_CODEC.gzip }: InflateInPiecesOptions,
+): Promise<void> {
+  await turns.run(async () => {
+    if (codec === BATCH_CODEC.gzip) return gunzipInPool(block, bytesMax, take);
+    const whole = await decode(block, bytesMax, codec);
+    for (let at = 0; at < whole.length; at += limits.inflatedPieceBytes) {
+      if (at > 0) await nextTurn();
+      take(whole.subarray(at, at + limits.inflatedPieceBytes));
+    }
   });
 }
 
@@ -57,52 +71,37 @@ export async function inflateWhole(
   bytesMax: number,
   codec: number = BATCH_CODEC.gzip,
 ): Promise<Uint8Array> {
-  const decode = LZ_DECODERS.get(codec);
-  if (decode !== undefined) {
-    const output = new LzOutput(bytesMax);
-    await turns.run(() => decodeInTurns(decode, block, output));
-    return output.view(0, output.length);
-  }
-  const claimedBytes = zlibCodec(codec).claimedBytes(block);
-  let whole = new Uint8Array(0);
-  let bytes = 0;
-  const take = (piece: Uint8Array): void => {
-    if (bytes + piece.length > whole.length) {
-      // The size in the gzip trailer usually avoids copies. If it is too small, the array grows.
-      const size = Math.max(claimedBytes, 2 * whole.length, bytes + piece.length);
-      const larger = new Uint8Array(Math.min(size, bytesMax));
-      larger.set(whole.subarray(0, bytes));
-      whole = larger;
+  const isShort = codec === BATCH_CODEC.gzip && block.length <= SHORT_BLOCK_BYTES_MAX;
+  if (isShort && claimedInflatedBytes(block) <= SHORT_RESULT_BYTES_MAX) {
+    await nextTurn();
+    try {
+      return gunzipNow(block, Math.min(bytesMax, SHORT_RESULT_BYTES_MAX));
+    } catch {
+      // The claimed size may be wrong. If the block is invalid, the error is thrown again.
     }
-    whole.set(piece, bytes);
-    bytes += piece.length;
-  };
-  await inflateInPieces(block, { bytesMax, take, codec });
-  return whole.subarray(0, bytes);
+  }
+  return turns.run(() => decode(block, bytesMax, codec));
 }
 
-async function decodeInTurns(
-  decode: LzDecoder,
-  block: Uint8Array,
-  output: LzOutput,
-  take: (piece: Uint8Array) => void = () => undefined,
-): Promise<void> {
-  const steps = decode(block, output);
-  let taken = 0;
-  for (let isDone = false; !isDone;) {
-    isDone = steps.next().done === true;
-    while (taken < output.length) {
-      const end = Math.min(taken + limits.inflatedPieceBytes, output.length);
-      take(output.view(taken, end));
-      taken = end;
-      if (taken < output.length) await nextTurn();
-    }
-    if (!isDone) await nextTurn();
+async function decode(block: Uint8Array, bytesMax: number, codec: number): Promise<Uint8Array> {
+  if (codec === BATCH_CODEC.zstd) {
+    zstd ??= await import("./zstd.ts");
+    return zstd.inflateZstd(block, bytesMax);
   }
+  const output = new LzOutput(bytesMax);
+  if (codec === BATCH_CODEC.gzip) {
+    // The size in the trailer usually avoids copies. If it is too small, the array grows.
+    output.reserve(Math.min(claimedInflatedBytes(block), bytesMax));
+    await gunzipInPool(block, bytesMax, (piece) => output.append(piece, 0, piece.length));
+  } else {
+    const steps = lzDecoder(codec)(block, output);
+    while (steps.next().done !== true) await nextTurn();
+  }
+  return output.view(0, output.length);
 }
 
-function zlibCodec(codec: number): ZlibCodec {
-  if (codec === BATCH_CODEC.gzip) return GZIP;
-  if (codec === BATCH_CODEC.zstd) return zstd();
-  throw unsupportedCompression(codec);
+function lzDecoder(codec: number): LzDecoder {
+  const decoder = LZ_DECODERS.get(codec);
+  if (decoder === undefined) throw unsupportedCompression(codec);
+  return decoder;
 }

@@ -2,6 +2,11 @@ import { tooLarge } from "./failures.ts";
 
 /** Shorter runs are copied faster byte by byte. */
 const SHORT_BYTES_MAX = 24;
+/**
+ * A longer output grows to its limit at once, because copies would block the event loop. The
+ * operating system provides only the pages that are written.
+ */
+const COPIED_BYTES_MAX = 2 * 1024 * 1024;
 
 /**
  * The output of a decoder of the LZ77 family (snappy and lz4), which consists of literal bytes and of
@@ -26,9 +31,8 @@ export class LzOutput {
     const needed = this.length + count;
     if (needed <= this.#bytes.length) return;
     if (needed > this.#bytesMax) throw tooLarge(this.#bytesMax);
-    const larger = new Uint8Array(
-      Math.min(Math.max(needed, 2 * this.#bytes.length), this.#bytesMax),
-    );
+    const doubled = this.length > COPIED_BYTES_MAX ? Infinity : 2 * this.#bytes.length;
+    const larger = new Uint8Array(Math.min(Math.max(needed, doubled), this.#bytesMax));
     larger.set(this.#bytes.subarray(0, this.length));
     this.#bytes = larger;
   }

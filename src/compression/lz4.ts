@@ -1,10 +1,11 @@
 /**
- * One lz4 frame (lz4, `lz4_Frame_format.md` and `lz4_Block_format.md`). Its checksums are not
+ * lz4 frames (lz4, `lz4_Frame_format.md` and `lz4_Block_format.md`). Their checksums are not
  * verified, because the CRC-32C of the batch covers the compressed bytes.
  */
-import { damaged, trailingBytes } from "./failures.ts";
+import { damaged } from "./failures.ts";
 import { BLOCKS_PER_STEP, inSteps } from "./lz-output.ts";
 import type { LzInput, LzOutput } from "./lz-output.ts";
+import { afterSkippableFrames } from "./skippable-frames.ts";
 
 const MAGIC = 0x184d2204;
 const VERSION = 1;
@@ -22,26 +23,31 @@ export function* decodeLz4(block: Uint8Array, output: LzOutput): Generator<void,
     if (at + 4 > block.length) throw damaged("lz4");
     return view.getUint32(at, true);
   };
-  const flags = block[4] ?? 0;
-  const isKnown = sizeAt(0) === MAGIC && flags >>> 6 === VERSION;
-  // Kafka has no dictionaries.
-  if (!isKnown || (flags & FLAGS.dictionary) !== 0) throw damaged("lz4");
-  // Magic, flags, block size, content size, checksum of the header.
-  let at = 6 + ((flags & FLAGS.contentSize) === 0 ? 0 : 8) + 1;
-  const checksumBytes = (flags & FLAGS.blockChecksums) === 0 ? 0 : CHECKSUM_BYTES;
   let blocks = 0;
-  for (let size = sizeAt(at); size !== 0; size = sizeAt(at)) {
+  let at = afterSkippableFrames(view, 0);
+  do {
     if (++blocks % BLOCKS_PER_STEP === 0) yield;
-    const start = at + 4;
-    const end = start + (size & ~PLAIN_BLOCK);
-    if (end > block.length) throw damaged("lz4");
-    if (size >= PLAIN_BLOCK) output.append(block, start, end - start);
-    else yield* inSteps({ bytes: block, at: start, end }, output, readSequences);
-    at = end + checksumBytes;
-  }
-  at += 4 + ((flags & FLAGS.contentChecksum) === 0 ? 0 : CHECKSUM_BYTES);
+    const flags = block[at + 4] ?? 0;
+    const isKnown = sizeAt(at) === MAGIC && flags >>> 6 === VERSION;
+    // Kafka has no dictionaries.
+    if (!isKnown || (flags & FLAGS.dictionary) !== 0) throw damaged("lz4");
+    // Magic, flags, block size, content size, checksum of the header.
+    at += 6 + ((flags & FLAGS.contentSize) === 0 ? 0 : 8) + 1;
+    const checksumBytes = (flags & FLAGS.blockChecksums) === 0 ? 0 : CHECKSUM_BYTES;
+    for (let size = sizeAt(at); size !== 0; size = sizeAt(at)) {
+      if (++blocks % BLOCKS_PER_STEP === 0) yield;
+      const start = at + 4;
+      const end = start + (size & ~PLAIN_BLOCK);
+      if (end > block.length) throw damaged("lz4");
+      // All blocks have the same output, so linked ones find what they repeat.
+      if (size >= PLAIN_BLOCK) output.append(block, start, end - start);
+      else yield* inSteps({ bytes: block, at: start, end }, output, readSequences);
+      at = end + checksumBytes;
+    }
+    at += 4 + ((flags & FLAGS.contentChecksum) === 0 ? 0 : CHECKSUM_BYTES);
+    at = afterSkippableFrames(view, at);
+  } while (at < block.length);
   if (at > block.length) throw damaged("lz4");
-  if (at < block.length) throw trailingBytes("lz4");
 }
 
 function readSequences(input: LzInput, output: LzOutput, untilLength: number): void {

@@ -1,7 +1,7 @@
 /**
  * Snappy, as Kafka's clients send it: one raw block (google/snappy, `format_description.txt`), or the
  * frames of the Java library snappy-java: the magic, two versions of 4 bytes, and raw blocks, each
- * after its length of 4 bytes, big-endian.
+ * after its length of 4 bytes, big-endian. Several such streams may follow each other.
  */
 import { damaged } from "./failures.ts";
 import { BLOCKS_PER_STEP, inSteps } from "./lz-output.ts";
@@ -15,21 +15,29 @@ export function* decodeSnappy(
   block: Uint8Array,
   output: LzOutput,
 ): Generator<void, void, undefined> {
-  if (!XERIAL_MAGIC.every((byte, at) => block[at] === byte)) {
+  if (!hasMagic(block, 0)) {
     yield* decodeRaw({ bytes: block, at: 0, end: block.length }, output);
     return;
   }
-  if (block.length < XERIAL_HEAD_BYTES) throw damaged("snappy");
   const view = new DataView(block.buffer, block.byteOffset, block.length);
   let blocks = 0;
-  for (let at = XERIAL_HEAD_BYTES; at < block.length;) {
+  for (let at = 0; at < block.length;) {
     if (++blocks % BLOCKS_PER_STEP === 0) yield;
+    if (hasMagic(block, at)) {
+      at += XERIAL_HEAD_BYTES;
+      if (at > block.length) throw damaged("snappy");
+      continue;
+    }
     const start = at + 4;
     const end = start <= block.length ? start + view.getUint32(at) : Infinity;
     if (end > block.length) throw damaged("snappy");
     yield* decodeRaw({ bytes: block, at: start, end }, output);
     at = end;
   }
+}
+
+function hasMagic(block: Uint8Array, start: number): boolean {
+  return XERIAL_MAGIC.every((byte, at) => block[start + at] === byte);
 }
 
 function* decodeRaw(input: LzInput, output: LzOutput): Generator<void, void, undefined> {

@@ -1,36 +1,69 @@
-import { damaged, trailingBytes } from "./failures.ts";
+import { damaged } from "./failures.ts";
+import { afterSkippableFrames } from "./skippable-frames.ts";
 
 const MAGIC = 0xfd2fb528;
 /** The sizes of the optional fields in the header, by their flags. */
 const DICTIONARY_ID_BYTES = [0, 1, 2, 4] as const;
 const CONTENT_SIZE_BYTES = [0, 2, 4, 8] as const;
+/** A content size of two bytes begins at this value. */
+const TWO_BYTES_BASE = 256;
 const BLOCK_HEAD_BYTES = 3;
 /** Types of blocks. A run has one byte, which is repeated. */
 const RUN = 1;
+const COMPRESSED = 2;
 const RESERVED = 3;
+/** The content of a compressed block. */
+const BLOCK_BYTES_MAX = 128 * 1024;
+
+/** The size of the content of zstd frames is in this range, if they are valid. */
+export interface ContentSize {
+  bytesMin: number;
+  bytesMax: number;
+}
 
 /**
- * Throws `CORRUPT_BATCH` unless the block is exactly one whole zstd frame (RFC 8878, section 3.1.1).
- * `node:zlib` does not report that a frame is truncated.
+ * Reads the headers of all frames and blocks (RFC 8878, section 3.1). Throws `CORRUPT_BATCH` unless
+ * the block consists of whole frames.
  */
-export function checkZstdFrame(block: Uint8Array): void {
+export function measureZstdFrames(block: Uint8Array): ContentSize {
   const view = new DataView(block.buffer, block.byteOffset, block.length);
-  if (block.length < 5 || view.getUint32(0, true) !== MAGIC) throw damaged("zstd");
-  const flags = view.getUint8(4);
-  const isSingleSegment = (flags & 0x20) !== 0;
-  const contentSizeBytes = CONTENT_SIZE_BYTES[flags >>> 6] as number;
-  let at = 5 + (DICTIONARY_ID_BYTES[flags & 3] as number);
+  const size = { bytesMin: 0, bytesMax: 0 };
+  let at = afterSkippableFrames(view, 0);
+  do at = afterSkippableFrames(view, measureFrame(view, at, size));
+  while (at < block.length);
+  if (at > block.length) throw damaged("zstd");
+  return size;
+}
+
+/** Adds the frame at `start` to `size`, and returns its end. */
+function measureFrame(view: DataView, start: number, size: ContentSize): number {
+  if (start + 5 > view.byteLength || view.getUint32(start, true) !== MAGIC) throw damaged("zstd");
+  const flags = view.getUint8(start + 4);
   // The size of the window is absent in a single segment, which always has the size of its content.
-  at += isSingleSegment ? Math.max(1, contentSizeBytes) : 1 + contentSizeBytes;
+  const isSingleSegment = (flags & 0x20) !== 0;
+  const sizeAt = start + (isSingleSegment ? 5 : 6) + (DICTIONARY_ID_BYTES[flags & 3] as number);
+  const sizeBytes = Math.max(isSingleSegment ? 1 : 0, CONTENT_SIZE_BYTES[flags >>> 6] as number);
+  let at = sizeAt + sizeBytes;
+  let bytesMin = 0;
+  let bytesMax = 0;
   for (let isLast = false; !isLast;) {
-    if (at + BLOCK_HEAD_BYTES > block.length) throw damaged("zstd");
+    if (at + BLOCK_HEAD_BYTES > view.byteLength) throw damaged("zstd");
     const head = view.getUint16(at, true) + view.getUint8(at + 2) * 65_536;
     const type = (head >>> 1) & 3;
     if (type === RESERVED) throw damaged("zstd");
     isLast = (head & 1) === 1;
     at += BLOCK_HEAD_BYTES + (type === RUN ? 1 : head >>> 3);
+    bytesMin += type === COMPRESSED ? 0 : head >>> 3;
+    bytesMax += type === COMPRESSED ? BLOCK_BYTES_MAX : head >>> 3;
   }
+  if (sizeBytes > 0) {
+    let declared = sizeBytes === 2 ? TWO_BYTES_BASE : 0;
+    for (let i = 0; i < sizeBytes; i++) declared += view.getUint8(sizeAt + i) * 256 ** i;
+    if (declared < bytesMin || declared > bytesMax) throw damaged("zstd");
+    bytesMin = bytesMax = declared;
+  }
+  size.bytesMin += bytesMin;
+  size.bytesMax += bytesMax;
   const checksumBytes = (flags & 0x04) === 0 ? 0 : 4;
-  if (at + checksumBytes > block.length) throw damaged("zstd");
-  if (at + checksumBytes < block.length) throw trailingBytes("zstd");
+  return at + checksumBytes;
 }

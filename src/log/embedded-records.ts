@@ -2,13 +2,13 @@ import { Readable } from "node:stream";
 import {
   assert,
   batchEndOffset,
-  decodeBatch,
+  isCompressed,
   limits,
   offsetOutOfRange,
   ProglogError,
 } from "../base/index.ts";
 import type { DecodedRecord, RecordInput } from "../base/index.ts";
-import { inflateBounded as inflate } from "../compression/index.ts";
+import { cursorIn, openBatch } from "../compression/index.ts";
 import type { EmbeddedWriter } from "./embedded-writer.ts";
 import type { Log } from "./log.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
@@ -81,7 +81,8 @@ export abstract class EmbeddedRecords {
    * their offsets and times, and have neither key nor value nor headers. Without `to`, erases one
    * record. When it resolves, no reader gets the content any more. It leaves the disk in the background
    * while the log is open, or by `reclaim()`. Throws `OFFSET_OUT_OF_RANGE` for records that were
-   * never appended, and `RESOURCE_EXHAUSTED` above `limits.erasedRangesMax` ranges.
+   * never appended, and `RESOURCE_EXHAUSTED` above `limits.erasedRangesMax` ranges. A
+   * batch that cannot be decoded is erased only as a whole.
    */
   abstract erase(from: number, to?: number): Promise<void>;
 
@@ -97,11 +98,11 @@ export abstract class EmbeddedRecords {
     const { lowestOffset, highWatermark } = found;
     const options = { maxBytes: 1, limitOffset: highWatermark };
     const [batch] = offset < highWatermark ? await this.#read(found, offset, options) : [];
-    const records = batch === undefined ? [] : decodeBatch(batch, { inflate });
-    const record = records.find((each) => each.offset === offset);
+    const cursor = batch && (await openBatch(batch));
+    cursor?.skipTo(offset);
     // Batches that Kafka's tools have copied into a topic may have no record at some offsets.
-    if (record === undefined) throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
-    return record;
+    if (cursor?.next() === true && cursor.offset === offset) return cursor.record();
+    throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
   }
 
   /** Returns RecordBatches from an offset or a time up to the current end. */
@@ -131,7 +132,9 @@ export abstract class EmbeddedRecords {
   async *records(options: BatchesOptions = {}): AsyncGenerator<DecodedRecord, void, undefined> {
     const from = await this.#offsetOf(this.#find(), options.from);
     for await (const batch of this.batches({ ...options, from })) {
-      for (const record of decodeBatch(batch, { inflate })) if (record.offset >= from) yield record;
+      const cursor = isCompressed(batch) ? await openBatch(batch) : cursorIn(batch, undefined);
+      cursor.skipTo(from);
+      while (cursor.next()) yield cursor.record();
     }
   }
 

@@ -20,7 +20,7 @@ import { topicsIn } from "./log-state.ts";
 import type { Log } from "./log.ts";
 import { planChange } from "./topic-changes.ts";
 import { REMOVALS_MAX } from "./topic-retention.ts";
-import { checkErasure } from "./erasures.ts";
+import { checkErasure, tryErasure } from "./erasures.ts";
 import {
   DEFAULT_PARTITION,
   DEFAULT_TOPIC_ID,
@@ -85,6 +85,10 @@ export class EmbeddedTopics {
         of.topic === DEFAULT_TOPIC ? DEFAULT_PARTITION : findPartition(log.topics, of);
       const erasure = { topicId, partition, from, to };
       checkErasure(records, erasure, log.topics.erasures);
+      await tryErasure(records, erasure).catch((error: unknown) => {
+        // Parts of damaged records may still be on the disk.
+        if (ProglogError.from(error).code !== "DATA_LOSS") throw error;
+      });
       this.#raiseLevel();
       const payload = encodeRemovals([], [erasure]);
       this.#writer.put(ENTRY_TYPE.removal, payload);

@@ -1,4 +1,5 @@
 import {
+  claimedInflatedBytes,
   ENTRY_TYPE,
   getU32,
   getU64,
@@ -11,6 +12,7 @@ import {
   putU64,
 } from "../base/index.ts";
 import type { Entry } from "../base/index.ts";
+import { isUnreadable } from "../compression/index.ts";
 import { eraseRecords } from "./erased-batch.ts";
 import type { OffsetRange } from "./erased-batch.ts";
 import {
@@ -199,9 +201,42 @@ export function checkErasure(
 }
 
 /**
+ * Throws the errors of `eraseRecords` if a batch cannot be read without the records of a range. An
+ * erasure cannot be taken back, so this is tried before it is appended.
+ */
+export async function tryErasure(
+  records: {
+    readonly lowestOffset: number;
+    readBatches(
+      offset: number,
+      options: { maxBytes: number; limitOffset: number },
+    ): Promise<Uint8Array[]>;
+  },
+  range: OffsetRange,
+): Promise<void> {
+  for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
+    const options = { maxBytes: limits.readChunkBytes, limitOffset: range.to };
+    let batches: Uint8Array[];
+    try {
+      batches = await records.readBatches(from, options);
+    } catch (error) {
+      // An earlier version may have erased a part of a batch without trying it. The whole can be.
+      if (!isUnreadable(error)) throw error;
+      from = Number(error.details["to_offset"]);
+      if (range.from <= Number(error.details["from_offset"]) && from <= range.to) continue;
+      throw error;
+    }
+    for (const batch of batches) {
+      await eraseRecords(batch, [range]);
+      from = offsetsOf(batch).to;
+    }
+  }
+}
+
+/**
  * Batches of a partition without the content of erased records; at least the first one. Of compressed
  * batches with such records, it returns one, because they take long. Throws the errors of
- * `eraseRecords`.
+ * `eraseRecords` for the first batch.
  */
 export async function withoutErased(
   id: PartitionId,
@@ -211,9 +246,17 @@ export async function withoutErased(
   if (erasures.count === 0) return batches;
   const left: Uint8Array[] = [];
   for (const batch of batches) {
-    const erased = await eraseIn(id, batch, erasures);
+    const erasing = eraseIn(id, batch, erasures);
+    if (!(erasing instanceof Promise)) {
+      left.push(erasing);
+      continue;
+    }
+    // The batches before one that fails are returned. The next read gets the error.
+    const erased = await (left.length === 0 ? erasing : erasing.catch(() => undefined));
+    if (erased === undefined) break;
     left.push(erased);
-    if (erased !== batch && isCompressed(batch)) break;
+    const isLarge = claimedInflatedBytes(batch) > limits.smallInflatedBytesMax;
+    if (isCompressed(batch) && (erased !== batch || isLarge)) break;
   }
   return left;
 }

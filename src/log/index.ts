@@ -87,9 +87,8 @@ export {
   PART_HEAD_BYTES,
   partsOf,
 } from "./topic-entry.ts";
-export { eraseRecords } from "./erased-batch.ts";
 export type { OffsetRange } from "./erased-batch.ts";
-export { checkErasure } from "./erasures.ts";
+export { checkErasure, tryErasure } from "./erasures.ts";
 export type { Erasure, PartitionId, Removal, TopicChange, TopicPart } from "./topic-entry.ts";
 export type { CommittedPartition, PartitionReads } from "./topic-reader.ts";
 export { planChange } from "./topic-changes.ts";

@@ -1,5 +1,4 @@
 import {
-  batchEndOffset,
   DEFAULT_TOPIC,
   limits,
   offsetOutOfRange,
@@ -26,7 +25,7 @@ import type {
   TargetedBatch,
   TopicPartition,
 } from "../base/index.ts";
-import { checkErasure, DEFAULT_PARTITION, eraseRecords } from "../log/index.ts";
+import { checkErasure, DEFAULT_PARTITION, tryErasure } from "../log/index.ts";
 import type {
   CommittedPartition,
   OffsetRange,
@@ -446,7 +445,7 @@ export class Replica implements AsyncDisposable {
   /**
    * Erases the content of records for good; see `EraseRecords` of the protocol. Tries it first,
    * because each server has to be able to do it. Rejects with `UNKNOWN_LOG`, with `OFFSET_OUT_OF_RANGE` unless all of the records
-   * were appended, and with `UNSUPPORTED_COMPRESSION` if this version of Node cannot decompress them.
+   * were appended, and with the errors of `tryErasure`.
    */
   async eraseRecords(of: TopicPartition, range: OffsetRange): Promise<void> {
     const { log } = this.#options;
@@ -457,14 +456,7 @@ export class Replica implements AsyncDisposable {
     const { topicId, partition: number } = partition ?? DEFAULT_PARTITION;
     const erasure = { topicId, partition: number, ...range };
     checkErasure(records, erasure, log.topics.erasures);
-    for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
-      const options = { maxBytes: limits.readChunkBytes, limitOffset: range.to };
-      const batches = await records.readBatches(from, options);
-      for (const batch of batches) {
-        await eraseRecords(batch, [range]);
-        from = batchEndOffset(batch);
-      }
-    }
+    await tryErasure(records, range);
     await this.#retention.erase(erasure);
   }
 

@@ -5,12 +5,14 @@ import {
   batchEndOffset,
   offsetOutOfRange,
   ProglogError,
-  RecordCursor,
+  readBatchHeader,
   spanErrorOf,
 } from "../base/index.ts";
-import type { Span } from "../base/index.ts";
+import type { RecordCursor, Span } from "../base/index.ts";
+import { cursorIn } from "../compression/index.ts";
 import type { CommitLog } from "./commit-log.ts";
 import { asPlainRun, inflateRun } from "./inflate.ts";
+import { readLargeRecord } from "./large-read.ts";
 import type { Run } from "./tail-page.ts";
 import type { Tails } from "./tails.ts";
 import { isBehind, tailsOf } from "./topics.ts";
@@ -46,7 +48,7 @@ export function needsFreshness({ log }: Tails, request: ReadRequest): boolean {
   return isBehind(log, request);
 }
 
-type Source = Pick<Tails, "log" | "recordReads">;
+type Source = Pick<Tails, "log" | "recordReads" | "large">;
 type Encode<T> = (cursor: RecordCursor, term: number) => T;
 /** Runs the function when there is room for its answer. */
 type Turn<T> = (make: () => Promise<T>) => Promise<T>;
@@ -70,12 +72,13 @@ export async function readRecord<T>(
 }
 
 async function readCommitted<T>(
-  { log, recordReads }: Source,
+  source: Source,
   offset: number,
   signal: () => AbortSignal,
   encode: Encode<T>,
   span?: Span,
 ): Promise<T> {
+  const { log, recordReads } = source;
   if (offset < log.lowestOffset || offset >= log.highWatermark) {
     throw offsetOutOfRange(offset, log);
   }
@@ -83,28 +86,31 @@ async function readCommitted<T>(
   const plain = cached === undefined ? undefined : asPlainRun(cached);
   const encoded = plain && recordOf(plain, offset, encode);
   if (encoded !== undefined) return encoded;
-  return recordReads.run(async () => {
-    let next = offset;
-    while (next < log.highWatermark) {
+  for (let next = offset; next < log.highWatermark;) {
+    const { found, endOffset, isLarge } = await recordReads.run(async () => {
       const batches = await traced(span, "log.read", () => log.read(next, 1, signal()));
-      const found = recordOf(await inflateRun(batches), next, encode);
-      if (found !== undefined) return found;
-      next = batchEndOffset(batches[0] as Uint8Array);
-    }
-    throw offsetOutOfRange(offset, log);
-  });
+      const run = await inflateRun(batches.slice(0, 1));
+      const { isLarge = false } = run;
+      const found = isLarge ? undefined : recordOf(run, next, encode);
+      return { found, endOffset: batchEndOffset(batches[0] as Uint8Array), isLarge };
+    });
+    // This may wait long, so it does not hold a place of `recordReads`.
+    const range = { offset: next, endOffset };
+    const record = isLarge ? await readLargeRecord(source, range, encode, signal()) : found;
+    if (record !== undefined) return record;
+    next = endOffset;
+  }
+  throw offsetOutOfRange(offset, log);
 }
 
 /** The first record at or after an offset; undefined if the rest of its batch has none. */
 function recordOf<T>(run: Run, offset: number, encode: Encode<T>): T | undefined {
   const batch = run.batches[0];
   assert(batch !== undefined, "a read below the high watermark returns a batch");
-  const inflated = run.inflated?.get(batch);
-  const cursor = new RecordCursor({ inflate: () => inflated ?? new Uint8Array() });
-  const { leaderEpoch } = cursor.open(batch);
+  const cursor = cursorIn(batch, run.inflated?.get(batch));
   cursor.skipTo(offset);
   if (!cursor.next()) return undefined;
-  return encode(cursor, leaderEpoch);
+  return encode(cursor, readBatchHeader(batch).leaderEpoch);
 }
 
 /** Runs work in a child span if the call is traced. */

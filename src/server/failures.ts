@@ -20,3 +20,9 @@ export function refusalOf(caught: unknown): ProglogError {
   const { code, message, details } = failure;
   return new ProglogError(code, message, { cause: failure, details, notAppended: true });
 }
+
+/** The error of `inflateBatch` for a reader. `CORRUPT_BATCH` would blame the reader's request. */
+export function storedBatchError(caught: unknown): unknown {
+  if (!(caught instanceof ProglogError) || caught.code !== "CORRUPT_BATCH") return caught;
+  return new ProglogError("DATA_LOSS", caught.message, { cause: caught, details: caught.details });
+}

@@ -1,5 +1,5 @@
 import type { ServerResponse } from "node:http";
-import { recordToJson } from "../api/index.ts";
+import { recordToJson, recordToJsonPieces } from "../api/index.ts";
 import type { ObservedCall, ProglogError, RecordCursor } from "../base/index.ts";
 import { AnswerPlace } from "./answer-room.ts";
 import type { OpenRequest } from "./http-connections.ts";
@@ -40,6 +40,8 @@ export class RecordStream implements TailSink {
   #ended = false;
   #heartbeat: NodeJS.Timeout | undefined;
   #active = false;
+  /** The last chunk ended within a record, so nothing else can be written. */
+  #isInRecord = false;
   #lastId: string | undefined;
   readonly #open: OpenRequest;
   readonly #place: AnswerPlace;
@@ -93,7 +95,8 @@ export class RecordStream implements TailSink {
     this.#place.release();
   }
 
-  write(chunk: Buffer): boolean {
+  write(chunk: Buffer, isPartial = false): boolean {
+    this.#isInRecord = isPartial;
     this.#active = true;
     this.#call.sent(chunk.length);
     this.#push(chunk);
@@ -118,10 +121,15 @@ export class RecordStream implements TailSink {
   /**
    * Ends the stream with an error. The answer has already begun, so the error is its last line or
    * event. Temporary errors are not sent as an event: an `EventSource` reconnects and resumes by
-   * itself.
+   * itself. Within a record, the response is broken off, so that no client takes a part for the whole.
    */
   fail(error: ProglogError): void {
     if (this.#ended) return;
+    if (this.#isInRecord) {
+      this.#ended = true;
+      this.#response.destroy(error);
+      return;
+    }
     const json = JSON.stringify(errorBody(error));
     if (this.#kind === "ndjson") this.write(Buffer.from(`${json}\n`));
     else if (!error.retryable) {
@@ -163,7 +171,7 @@ export class RecordStream implements TailSink {
   }
 
   #beat(): void {
-    if (!this.#active && this.#unsentBytes === 0) this.#push(HEARTBEAT);
+    if (!this.#active && !this.#isInRecord && this.#unsentBytes === 0) this.#push(HEARTBEAT);
     this.#active = false;
   }
 
@@ -191,10 +199,18 @@ function encodeRecordJson(cursor: RecordCursor): string {
   });
 }
 
+function* framed(head: string, pieces: Iterable<string>, tail: string): Generator<Buffer, void> {
+  if (head !== "") yield Buffer.from(head);
+  for (const piece of pieces) yield Buffer.from(piece);
+  yield Buffer.from(tail);
+}
+
 /** One line per record. */
 const NDJSON: RecordFormat = Object.freeze({
   kind: "records",
   encode: (cursor: RecordCursor) => Buffer.from(`${encodeRecordJson(cursor)}\n`),
+  encodeInPieces: (cursor: RecordCursor, bytes: () => Uint8Array) =>
+    framed("", recordToJsonPieces(cursor, bytes), "\n"),
 });
 
 /**
@@ -205,4 +221,6 @@ const SERVER_SENT_EVENTS: RecordFormat = Object.freeze({
   kind: "records",
   encode: (cursor: RecordCursor) =>
     Buffer.from(`id: ${cursor.offset}\ndata: ${encodeRecordJson(cursor)}\n\n`),
+  encodeInPieces: (cursor: RecordCursor, bytes: () => Uint8Array) =>
+    framed(`id: ${cursor.offset}\ndata: `, recordToJsonPieces(cursor, bytes), "\n\n"),
 });

@@ -88,16 +88,14 @@ test("compressed batches are decompressed first, up to the memory limit", async 
   const unknown = compressed(plain, records, 7);
   await assert.rejects(inflateRun([unknown]), { code: "UNSUPPORTED_COMPRESSION" });
 
-  // Each batch is small, and decompresses to a sixteenth of the limit.
-  const value = Buffer.alloc(limits.recordBytesMax, "x");
-  const large = encodeBatch([{ value }], { nowMs: 1 });
-  const bombs = Array.from({ length: 20 }, () => compressed(large));
-  const run = await inflateRun(bombs);
-  assert.equal(run.batches.length, Math.ceil(limits.inflatedBatchBytesMax / large.length));
+  const half = encodeBatch([{ value: Buffer.alloc(limits.readChunkBytes / 2) }], { nowMs: 1 });
+  const run = await inflateRun(Array.from({ length: 20 }, () => compressed(half)));
+  assert.equal(run.batches.length, 2);
 
   const broken = Uint8Array.from(packed);
   broken.fill(0, BATCH_OVERHEAD_BYTES);
   await assert.rejects(inflateRun([broken]), { code: "DATA_LOSS" });
+  assert.deepEqual((await inflateRun([...batches, broken])).batches, batches);
 });
 
 test("batches are trimmed to the limit, but at least one is left", () => {

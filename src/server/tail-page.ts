@@ -9,6 +9,7 @@ import {
   RecordCursor,
 } from "../base/index.ts";
 import type { CommitLog } from "./commit-log.ts";
+import type { RecordEncoding } from "./large-read.ts";
 
 /**
  * The encoding of committed records for one protocol. Streams share encoded chunks only if they use
@@ -16,13 +17,9 @@ import type { CommitLog } from "./commit-log.ts";
  */
 export type TailFormat = RecordFormat | BatchFormat;
 
-/** One chunk per record. */
-export interface RecordFormat {
+/** One chunk per record. All readers get the same bytes. */
+export interface RecordFormat extends RecordEncoding<Buffer> {
   readonly kind: "records";
-  /**
-   * Encodes the record at the cursor, which was accepted in `term`. All readers get the same bytes.
-   */
-  encode(cursor: RecordCursor, term: number): Buffer;
 }
 
 /** Whole batches, as `ConsumeBatchResponse`s. */
@@ -36,6 +33,8 @@ export const BATCHES: BatchFormat = Object.freeze({ kind: "batches" });
 export interface Run {
   readonly batches: readonly Uint8Array[];
   readonly inflated: ReadonlyMap<Uint8Array, Uint8Array> | undefined;
+  /** The only batch is too large for a page, and is not decompressed: see `LargeBatches`. */
+  readonly isLarge?: boolean;
 }
 
 /**

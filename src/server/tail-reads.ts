@@ -1,6 +1,5 @@
 import { limits } from "../base/index.ts";
 import type { CommitLog } from "./commit-log.ts";
-import { inflateRun } from "./inflate.ts";
 import type { Run } from "./tail-page.ts";
 import type { Slots } from "./slots.ts";
 
@@ -19,6 +18,9 @@ export class TailRead {
   }
 }
 
+/** Prepares batches for their readers. Only readers of records need them decompressed. */
+type RunOf = (batches: readonly Uint8Array[]) => Run | Promise<Run>;
+
 export interface TailReader {
   /** The result is available. The reader calls `TailReads.release` in its next turn. */
   onRead(): void;
@@ -35,9 +37,11 @@ export class TailReads {
   readonly #byOffset = new Map<number, TailRead>();
   readonly #queue: TailRead[] = [];
   readonly #slots: Slots;
+  readonly #runOf: RunOf;
   readonly #retry = (): void => this.#next();
 
-  constructor(log: CommitLog, slots: Slots) {
+  constructor(log: CommitLog, slots: Slots, runOf: RunOf) {
+    this.#runOf = runOf;
     this.#log = log;
     this.#slots = slots;
   }
@@ -74,7 +78,7 @@ export class TailReads {
     read.erasures = this.#log.erasures;
     try {
       const batches = await this.#log.read(read.offset, limits.readChunkBytes);
-      read.run = await inflateRun(batches);
+      read.run = await this.#runOf(batches);
     } catch (error) {
       read.error = error;
     }

@@ -1,6 +1,8 @@
 import { limits, ProglogError, Turns } from "../base/index.ts";
 import type { Clock } from "../base/index.ts";
+import { LargeBatches } from "./large-batches.ts";
 import { LinkedList } from "./linked-list.ts";
+import { processMeter } from "./meter.ts";
 import { Slots } from "./slots.ts";
 import { KeptPages } from "./tail-page.ts";
 import type { TailEntry } from "./tail-stream.ts";
@@ -14,8 +16,8 @@ export interface TailGroup {
 }
 
 /**
- * What the readers of all partitions share: the turns of the event loop, the memory for pages, and the
- * number of reads from the disk.
+ * What the readers of all partitions share: the turns of the event loop, the memory for pages and
+ * large batches, and the number of reads from the disk.
  */
 export class TailShare {
   readonly clock: Clock;
@@ -23,6 +25,7 @@ export class TailShare {
   readonly recordReads: Turns = new Turns(limits.recordReadsMax);
   readonly reads: Slots = new Slots(limits.tailReadsMax);
   readonly pages: KeptPages = new KeptPages();
+  readonly large: LargeBatches;
   /** The partitions with readers. */
   readonly groups: Set<TailGroup> = new Set<TailGroup>();
   readonly #runSoon: (task: () => void) => void;
@@ -34,6 +37,7 @@ export class TailShare {
 
   constructor(clock: Clock, schedule: (task: () => void) => void) {
     this.clock = clock;
+    this.large = new LargeBatches(clock, processMeter());
     this.#runSoon = schedule;
   }
 

@@ -1,8 +1,11 @@
-import { limits, offsetOutOfRange } from "../base/index.ts";
+import { batchEndOffset, limits, offsetOutOfRange } from "../base/index.ts";
 import type { ProglogError } from "../base/index.ts";
 import type { CommitLog } from "./commit-log.ts";
 import { failureOf } from "./failures.ts";
 import { asPlainRun } from "./inflate.ts";
+import type { LargeBatches } from "./large-batches.ts";
+import { LargeRead } from "./large-read.ts";
+import type { Step } from "./large-read.ts";
 import { Linked } from "./linked-list.ts";
 import { BatchPage, firstOffset, RecordPage, trimBatches } from "./tail-page.ts";
 import type { Page, PageCache, Run, TailFormat } from "./tail-page.ts";
@@ -18,7 +21,8 @@ export abstract class TailEntry extends Linked {
 /** `Tails` as its entries see it. Each call moves the entry to another queue. */
 export interface TailHost {
   readonly log: CommitLog;
-  readonly reads: TailReads;
+  readonly reads: Readonly<Record<TailFormat["kind"], TailReads>>;
+  readonly large: LargeBatches;
   /** The entry has everything that is committed. */
   wait(entry: TailEntry): void;
   /** The entry has work to do. */
@@ -44,8 +48,9 @@ export interface TailSink {
   /**
    * Writes a chunk. Other streams share the buffer, so it must not be modified. If it returns
    * false, the sink is full, and gets nothing more before it calls `TailStream.resume()`.
+   * `isPartial`: the next chunk continues the same record; only for formats with `encodeInPieces`.
    */
-  write(chunk: Buffer): boolean;
+  write(chunk: Buffer, isPartial?: boolean): boolean;
   /** The requested number of records or bytes has been written. */
   end(): void;
   /** The stream ends with an error, such as an offset out of range, data loss, or a shutdown. */
@@ -82,6 +87,7 @@ export class TailStream extends TailEntry implements TailReader {
   #bytesLeft: number;
   #pageKey = -1;
   #read: TailRead | undefined;
+  #large: LargeRead<Buffer> | undefined;
   #ended = false;
 
   constructor(tails: TailHost, cache: PageCache, sink: TailSink, options: TailOptions) {
@@ -111,6 +117,7 @@ export class TailStream extends TailEntry implements TailReader {
     if (this.#ended) return;
     this.#ended = true;
     this.#dropRead();
+    this.#large?.close();
     this.#tails.forget(this);
   }
 
@@ -147,13 +154,16 @@ export class TailStream extends TailEntry implements TailReader {
           this.#tails.hold(this);
           return;
         }
-        if (page === undefined || this.#offset >= page.endOffset) {
+        if (this.#large === undefined && (page === undefined || this.#offset >= page.endOffset)) {
           if (page !== undefined) this.#keep(page);
           page = this.#findPage();
-          if (page === undefined) return;
         }
-        const chunk = page.chunkAt(this.#offset, shared);
-        const nextOffset = page.after(this.#offset);
+        const step = page === undefined ? this.#largeStep() : stepIn(page, this.#offset, shared);
+        if (step === undefined) {
+          this.#tails.hold(this);
+          return;
+        }
+        const { chunk, nextOffset, isPartial } = step;
         if (chunk === undefined) {
           // The rest of the page has only offsets without a record.
           this.#offset = nextOffset;
@@ -162,7 +172,7 @@ export class TailStream extends TailEntry implements TailReader {
           continue;
         }
         bytes -= chunk.length;
-        if (!this.#deliver(chunk, nextOffset)) return;
+        if (!this.#deliver(chunk, nextOffset, isPartial)) return;
       }
     } finally {
       if (page !== undefined) this.#keep(page);
@@ -170,13 +180,25 @@ export class TailStream extends TailEntry implements TailReader {
     this.#tails.ready(this);
   }
 
+  /** Undefined if the stream has to wait. */
+  #largeStep(): Step<Buffer> | undefined {
+    const large = this.#large;
+    const step = large?.next(this.#offset);
+    if (step !== undefined && step.nextOffset === large?.endOffset) {
+      large.close();
+      this.#large = undefined;
+    }
+    return step;
+  }
+
   /** Returns false if the stream has to pause or has ended. */
-  #deliver(chunk: Buffer, nextOffset: number): boolean {
-    this.#recordsLeft -= this.format.kind === "records" ? 1 : nextOffset - this.#offset;
+  #deliver(chunk: Buffer, nextOffset: number, isPartial: boolean): boolean {
+    if (this.format.kind === "batches") this.#recordsLeft -= nextOffset - this.#offset;
+    else if (!isPartial) this.#recordsLeft -= 1;
     this.#bytesLeft -= chunk.length;
     this.#offset = nextOffset;
-    const room = this.#sink.write(chunk);
-    if (this.#ended || this.#endIfDone()) return false;
+    const room = this.#sink.write(chunk, isPartial);
+    if (this.#ended || (!isPartial && this.#endIfDone())) return false;
     if (!room) this.#tails.hold(this);
     return room;
   }
@@ -190,19 +212,23 @@ export class TailStream extends TailEntry implements TailReader {
     return true;
   }
 
-  /** The page with the next offset; undefined if it must be read from the disk first. */
+  /** The page with the next offset; undefined if it must be read first, or is in a large batch. */
   #findPage(): Page | undefined {
     const { log } = this.#tails;
     const offset = this.#offset;
     if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
     const read = this.#takeRead();
+    if (read?.isLarge === true && this.format.kind === "records") {
+      const endOffset = batchEndOffset(read.batches[0] as Uint8Array);
+      this.#large = new LargeRead(this.#tails, endOffset, this.format, () => this.resume());
+      return undefined;
+    }
     if (read !== undefined) return this.#enter(this.#pageOf(read));
     const known = this.#cache.find(this.#pageKey, offset) ?? this.#cache.find(offset, offset);
     if (known !== undefined && !this.#trims) return this.#enter(known);
     const run = this.#runInMemory();
     if (run !== undefined) return this.#enter(this.#pageOf(run));
-    this.#read = this.#tails.reads.start(offset, this);
-    this.#tails.hold(this);
+    this.#read = this.#tails.reads[this.format.kind].start(offset, this);
     return undefined;
   }
 
@@ -219,7 +245,8 @@ export class TailStream extends TailEntry implements TailReader {
 
   #runInMemory(): Run | undefined {
     const batches = this.#tails.log.readCached(this.#offset, limits.readChunkBytes);
-    return batches === undefined || batches.length === 0 ? undefined : asPlainRun(batches);
+    if (batches === undefined || batches.length === 0) return undefined;
+    return this.format.kind === "batches" ? { batches, inflated: undefined } : asPlainRun(batches);
   }
 
   #pageOf(run: Run): Page {
@@ -251,7 +278,11 @@ export class TailStream extends TailEntry implements TailReader {
 
   #dropRead(): void {
     if (this.#read === undefined) return;
-    this.#tails.reads.release(this.#read, this);
+    this.#tails.reads[this.format.kind].release(this.#read, this);
     this.#read = undefined;
   }
+}
+
+function stepIn(page: Page, offset: number, keep: boolean): Step<Buffer> {
+  return { chunk: page.chunkAt(offset, keep), nextOffset: page.after(offset), isPartial: false };
 }

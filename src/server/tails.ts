@@ -1,6 +1,8 @@
 import { ProglogError, systemClock } from "../base/index.ts";
 import type { Clock, Turns } from "../base/index.ts";
 import type { CommitLog } from "./commit-log.ts";
+import { inflateRun } from "./inflate.ts";
+import type { LargeBatches } from "./large-batches.ts";
 import { LinkedList } from "./linked-list.ts";
 import { PageCache } from "./tail-page.ts";
 import type { TailFormat } from "./tail-page.ts";
@@ -21,7 +23,7 @@ import type { TailHost, TailOptions, TailSink } from "./tail-stream.ts";
  */
 export class Tails implements TailHost, TailGroup {
   readonly log: CommitLog;
-  readonly reads: TailReads;
+  readonly reads: Readonly<Record<TailFormat["kind"], TailReads>>;
   readonly #share: TailShare;
   readonly #others: WeakMap<CommitLog, Tails>;
   readonly #waiting = new LinkedList<TailEntry>();
@@ -42,7 +44,13 @@ export class Tails implements TailHost, TailGroup {
     this.log = log;
     this.#share = root?.share ?? new TailShare(clock, schedule);
     this.#others = root?.others ?? new WeakMap();
-    this.reads = new TailReads(log, this.#share.reads);
+    this.reads = {
+      records: new TailReads(log, this.#share.reads, inflateRun),
+      batches: new TailReads(log, this.#share.reads, (batches) => ({
+        batches,
+        inflated: undefined,
+      })),
+    };
   }
 
   /** The readers of another partition of the same log. */
@@ -60,6 +68,10 @@ export class Tails implements TailHost, TailGroup {
   /** The number of streams and calls that are served, in all partitions. */
   get count(): number {
     return this.#share.count;
+  }
+
+  get large(): LargeBatches {
+    return this.#share.large;
   }
 
   /** Limits the reads of calls that request a single record. */

@@ -1,4 +1,3 @@
-import * as zlib from "node:zlib";
 import { BATCH_CODEC } from "../../src/base/index.ts";
 
 /** `SAMPLE` in one compressed block. */
@@ -71,6 +70,3 @@ export const JAVA_BATCHES: Readonly<Record<"gzip" | "snappy" | "lz4" | "zstd", B
     "base64",
   ),
 };
-
-/** Whether this version of Node decompresses zstd. */
-export const HAS_ZSTD: boolean = "zstdDecompressSync" in zlib;

@@ -5,8 +5,10 @@ import {
   BatchBuilder,
   crc32c,
   limits,
+  stampBatch,
 } from "../../src/base/index.ts";
-import type { ProducerStamp } from "../../src/base/index.ts";
+import type { ProducerStamp, RecordInput } from "../../src/base/index.ts";
+import { encodeLz4 } from "../../src/compression/index.ts";
 
 /** The same batch with its records in one gzip block, or in the given block. */
 export function compressed(
@@ -46,6 +48,45 @@ export function asLz4(bytes: Uint8Array): Uint8Array {
   size.writeUInt32LE(bytes.length + 0x80000000);
   const head = Buffer.from("04224d18607082", "hex");
   return Buffer.concat([head, size, bytes, Buffer.alloc(4)]);
+}
+
+/** A zstd frame without a content size. Blocks of one repeated byte are runs, the others are plain. */
+export function asZstd(bytes: Uint8Array, windowLog = 21): Uint8Array {
+  const parts: Uint8Array[] = [Uint8Array.of(0x28, 0xb5, 0x2f, 0xfd, 0, (windowLog - 10) << 3)];
+  const head = (size: number, type: number): Uint8Array =>
+    Uint8Array.of((size << 3) | type, size >>> 5, size >>> 13);
+  for (let at = 0; at < bytes.length; at += 4_096) {
+    const block = bytes.subarray(at, at + 4_096);
+    const isRun = Buffer.compare(block.subarray(1), block.subarray(0, -1)) === 0;
+    parts.push(head(block.length, isRun ? 2 : 0), isRun ? block.subarray(0, 1) : block);
+  }
+  return Buffer.concat([...parts, head(0, 1)]);
+}
+
+/** A frame that decoders of lz4 and zstd ignore. */
+export const SKIPPABLE_FRAME: Uint8Array = Buffer.from("5a2a4d1803000000010203", "hex");
+
+/** A batch as Kafka's clients can write it: the size of its records is not checked. */
+export function packed(
+  records: readonly RecordInput[],
+  codec: "lz4" | "zstd" = "lz4",
+  baseOffset = 0,
+): Uint8Array {
+  const builder = new BatchBuilder({ bytesMax: 2 ** 30 });
+  for (const record of records) builder.addChecked(record, 1);
+  const plain = builder.finish();
+  const encode = codec === "lz4" ? encodeLz4 : asZstd;
+  const batch = compressed(plain, encode(plain.subarray(BATCH_OVERHEAD_BYTES)), BATCH_CODEC[codec]);
+  stampBatch(batch, baseOffset, 1);
+  return batch;
+}
+
+/** A copy of a compressed batch whose header claims another number of records. */
+export function withCount(batch: Uint8Array, count: number): Uint8Array {
+  const header = Buffer.from(batch.subarray(0, BATCH_OVERHEAD_BYTES));
+  header.writeInt32BE(count - 1, 23);
+  header.writeInt32BE(count, 57);
+  return compressed(header, batch.subarray(BATCH_OVERHEAD_BYTES), header.readInt16BE(21));
 }
 
 /** A copy of a compressed batch with another producer stamp. */

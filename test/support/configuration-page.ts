@@ -222,7 +222,14 @@ function limitTable(): string {
         "a batch as sent; records in a batch",
         `${bytes(limits.batchBytesMax)}; ${count(limits.batchRecordsMax)}`,
       ],
-      ["a compressed batch after decompression", bytes(limits.inflatedBatchBytesMax)],
+      [
+        "a gzip batch after decompression, when it is appended",
+        bytes(limits.inflatedBatchBytesMax),
+      ],
+      [
+        "a compressed batch after decompression, when it is read",
+        bytes(limits.readableBatchBytesMax),
+      ],
       ["records in one `POST /v1/records`", count(limits.httpRecordsMax)],
       ["the body of an HTTP request", bytes(limits.httpBodyBytesMax)],
       ["the name of a producer", bytes(limits.producerNameBytesMax)],

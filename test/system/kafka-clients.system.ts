@@ -2,7 +2,6 @@
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import zlib from "node:zlib";
 import { BATCH_CODEC, batchEndOffset, readBatchHeader } from "../../src/base/index.ts";
 import type { BatchHeader } from "../../src/base/index.ts";
 import type { Topic } from "../../src/client/index.ts";
@@ -27,8 +26,6 @@ import type { KafkaClientName } from "./kafka-clients/install.ts";
 const ALL: readonly Codec[] = ["none", "gzip", "snappy", "lz4", "zstd"];
 const START_MS = Date.UTC(2026, 0, 1);
 const CODEC_BITS = 7;
-/** Single records can only be read if this version of Node has the codec. */
-const HAS_ZSTD = "zstdDecompressSync" in zlib;
 
 const SHORTENED = "shortened";
 /** An offset that this topic never reaches. */
@@ -110,8 +107,7 @@ describe("Kafka's clients", () => {
           const from = { servers: server.kafka, topic, from: [0], count: records.length };
           const read = await (await client(reader)).read(from);
           assertSent(read, expected);
-          if (codec !== "zstd" || HAS_ZSTD) assert.deepEqual(await ownRead(server, topic), read);
-          else await assert.rejects(ownRead(server, topic), { code: "UNSUPPORTED_COMPRESSION" });
+          assert.deepEqual(await ownRead(server, topic), read);
         }
       },
     );

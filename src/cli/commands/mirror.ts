@@ -13,7 +13,7 @@ import {
 import type { ConnectionOptions, TopicChoice } from "../client-options.ts";
 import { counted } from "../counted.ts";
 import { offsetsInWords } from "../offsets.ts";
-import { toAppend } from "../copied-record.ts";
+import { oversizedBatch, toAppend } from "../copied-record.ts";
 import { addTlsOptions } from "../tls-options.ts";
 import type { Context, Run } from "../run.ts";
 import type { Progress } from "../terminal.ts";
@@ -99,7 +99,17 @@ async function mirror(context: Context, options: MirrorOptions): Promise<undefin
   try {
     const consistency = follow ? "stale" : "linearizable";
     for await (const record of source.records({ from, follow, signal: end, consistency })) {
-      await copy.send(toAppend(record));
+      const copied = toAppend(record);
+      const batch = oversizedBatch(copied, `the record at offset ${record.offset}`);
+      if (batch === undefined) {
+        await copy.send(copied);
+        continue;
+      }
+      // A producer rejects such a record. The expected offset keeps it from being copied twice.
+      await producer.flush().catch(explained);
+      await target.produceBatch(batch, record.offset - shift, end).catch(explained);
+      copy.next = record.offset + 1;
+      producer.expectOffset(copy.next - shift);
     }
   } catch (error) {
     // Closing the producer reports why the copy failed.

@@ -1,0 +1,95 @@
+/**
+ * zstd by `zstddec`, the reference decoder as WebAssembly, on every version of Node. It decodes into
+ * one buffer of a given size, which is also its window, so the header of a frame cannot make it
+ * allocate more. This file is imported when the first zstd batch is read.
+ */
+import { once } from "node:events";
+import { createRequire } from "node:module";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
+import { Worker } from "node:worker_threads";
+import { ZSTDDecoder } from "zstddec";
+import { concatBytes, limits, Turns } from "../base/index.ts";
+import { damaged, tooLarge } from "./failures.ts";
+import { measureZstdFrames } from "./zstd-frame.ts";
+
+/**
+ * A frame with one byte, which is put after the others. `zstddec` reports every failure as a result
+ * without bytes, and valid frames may be empty too.
+ */
+const LAST_FRAME = Uint8Array.of(0x28, 0xb5, 0x2f, 0xfd, 0x20, 1, 9, 0, 0, 0);
+
+const WORKER_SOURCE = `
+  const { parentPort, workerData } = require("node:worker_threads");
+  import(workerData).then(async ({ ZSTDDecoder }) => {
+    const decoder = new ZSTDDecoder();
+    delete globalThis.fetch;
+    await decoder.init();
+    parentPort.on("message", ({ frames, bytesMax }) => {
+      const content = decoder.decode(frames, bytesMax);
+      parentPort.postMessage(content, [content.buffer]);
+    });
+  });`;
+
+const decoder = new ZSTDDecoder();
+let loaded: Promise<unknown> | undefined;
+const workerTurns = new Turns(1);
+let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefined;
+
+/** Rejects with `BATCH_TOO_LARGE` beyond `bytesMax`, and with `CORRUPT_BATCH`. */
+export async function inflateZstd(block: Uint8Array, bytesMax: number): Promise<Uint8Array> {
+  const size = measureZstdFrames(block);
+  if (size.bytesMin > bytesMax) throw tooLarge(bytesMax);
+  const roomBytes = Math.min(size.bytesMax, bytesMax);
+  const frames = concatBytes([block, LAST_FRAME]);
+  let content: Uint8Array = new Uint8Array(0);
+  if (size.bytesMin <= limits.zstdInlineBytesMax) {
+    await (loaded ??= load());
+    await nextTurn();
+    content = decoder.decode(frames, Math.min(roomBytes, limits.zstdInlineBytesMax) + 1);
+  }
+  if (content.length === 0 && roomBytes > limits.zstdInlineBytesMax) {
+    content = await workerTurns.run(() => decodeInWorker(frames, roomBytes + 1));
+  }
+  if (content.length > 0) return content.subarray(0, -1);
+  // Frames that may be too large may also be damaged. The decoder does not tell which.
+  throw size.bytesMax > bytesMax ? tooLarge(bytesMax) : damaged("zstd");
+}
+
+/**
+ * If `fetch` exists, `init` passes its own code through it as a `data:` URL. That would load Node's
+ * HTTP client, and fail in programs that replace `fetch`. It looks for `fetch` before it returns.
+ */
+function load(): Promise<unknown> {
+  const fetch = Object.getOwnPropertyDescriptor(globalThis, "fetch");
+  Reflect.deleteProperty(globalThis, "fetch");
+  try {
+    return decoder.init();
+  } finally {
+    if (fetch !== undefined) Object.defineProperty(globalThis, "fetch", fetch);
+  }
+}
+
+/** The memory of WebAssembly never shrinks, so the thread ends when it is not used. */
+async function decodeInWorker(frames: Uint8Array, bytesMax: number): Promise<Uint8Array> {
+  clearTimeout(idle?.timer);
+  const worker = idle?.worker ?? startWorker();
+  idle = undefined;
+  worker.ref();
+  worker.postMessage({ frames, bytesMax });
+  // This rejects if the thread ends with an error.
+  const [content] = (await once(worker, "message")) as [Uint8Array];
+  worker.unref();
+  const end = (): void => {
+    idle = undefined;
+    void worker.terminate();
+  };
+  idle = { worker, timer: setTimeout(end, limits.zstdWorkerIdleMs).unref() };
+  return content;
+}
+
+function startWorker(): Worker {
+  const workerData = pathToFileURL(createRequire(import.meta.url).resolve("zstddec")).href;
+  // The options of the program, such as loaders and preloaded modules, are not for this thread.
+  return new Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData });
+}
