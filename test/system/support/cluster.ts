@@ -23,6 +23,8 @@ export interface ClusterOptions {
   readonly network?: Network;
   /** Each server has a port for Kafka's clients. Only on loopback. */
   readonly hasKafka?: boolean;
+  /** Additional environment variables for every server. */
+  readonly env?: Readonly<Record<string, string>>;
 }
 
 interface Place {
@@ -52,13 +54,21 @@ export class ClusterProcesses implements AsyncDisposable {
   readonly #flags: readonly string[];
   readonly #fronts: readonly Front[];
   readonly #hasKafka: boolean;
+  readonly #env: Readonly<Record<string, string>>;
   /** After the start, a server with an emptied directory must not form another cluster. */
   #isMade = false;
 
-  private constructor({ flags = [], fronts = [], network, hasKafka = false }: ClusterOptions) {
+  private constructor({
+    flags = [],
+    fronts = [],
+    network,
+    hasKafka = false,
+    env = {},
+  }: ClusterOptions) {
     this.#flags = [...flags, ...flagsOn(network)];
     this.#fronts = fronts;
     this.#hasKafka = hasKafka;
+    this.#env = env;
   }
 
   /** Resolves when all servers are voters. */
@@ -144,7 +154,15 @@ export class ClusterProcesses implements AsyncDisposable {
       front.port = port;
       flags.push("--advertise-rpc-addr", front.address);
     }
-    place.server = new AgentProcess({ dataDir, port, bindAddr, flags, under, main });
+    place.server = new AgentProcess({
+      dataDir,
+      port,
+      bindAddr,
+      flags,
+      under,
+      main,
+      env: this.#env,
+    });
     await place.server.ready;
     this.#isMade = true;
   }
