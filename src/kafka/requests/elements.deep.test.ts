@@ -90,7 +90,8 @@ async function ask<T extends ApiTable>(
   const table = { offset: () => undefined, offsets: () => [{ topicId: 7, partition: 0 }] };
   const handle = () => Promise.resolve({ errorCode: 0, errorCodes: [] });
   const describeGroup = (groupId: string) => ({ groupId, groupState: "Empty", members: [] });
-  const coordinator = { table, handle, describe: describeGroup };
+  const refusalToRead = () => Promise.resolve(undefined);
+  const coordinator = { table, handle, describe: describeGroup, refusalToRead };
   const services = {
     ...{ log, name: "a", addressOf: () => ({ host: "a", port: 1 }), coordinator },
     ...{ createsTopics: false, observer: silentObserver },
