@@ -222,6 +222,26 @@ describe("a permission for some topic", () => {
       matching(REGEX, DENY_MODEL),
       "p, *, ^shop-.+$, produce, allow\np, stranger, ^shop, produce, deny",
     ],
+    "a line that denies the start of the pattern": [
+      DENY_MODEL,
+      "p, shop, shop*, produce, allow\np, shop, shop, produce, deny",
+    ],
+    "a line that denies one of two alternatives": [
+      matching(REGEX, DENY_MODEL),
+      "p, shop, ^(billing|orders)$, produce, allow\np, shop, billing, produce, deny",
+    ],
+    "a line that denies a part of a class": [
+      matching(REGEX, DENY_MODEL),
+      "p, shop, ^[a-z]+-[0-9]+$, produce, allow\np, shop, ^[a-x], produce, deny",
+    ],
+    "a matcher that adds to the line": [
+      matching("keyMatch(r.obj, p.obj + '.*')"),
+      "p, shop, sales, produce",
+    ],
+    "a pattern where the model has none": [
+      DEFAULT_MODEL,
+      "p, shop, orders, produce\np, stranger, shop-*, produce",
+    ],
     "a line that denies default to all": [
       DENY_MODEL,
       "p, shop, *, produce, allow\np, *, default, produce, deny",

@@ -2,6 +2,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Adapter, Enforcer, Model } from "casbin";
 import { DEFAULT_TOPIC, isTopicName, limits, ProglogError } from "../base/index.ts";
 import type { Action } from "./policy-fields.ts";
+import { samplesOf } from "./pattern-samples.ts";
 import { LineIndex } from "./policy-index.ts";
 import type { Line, Request } from "./policy-index.ts";
 import type { PolicyLine } from "./policy-lines.ts";
@@ -83,24 +84,38 @@ export class PolicyEnforcer {
    * False after `limits.policyLinesTriedMax` evaluated lines. Throws like `decide`.
    */
   allowsSomewhere(subject: string, action: Action): boolean {
+    const { matcher, fields, request: parts } = this.#model;
     let linesLeft = limits.policyLinesTriedMax;
     const allows = (object: string, some?: readonly Line[]): boolean => {
       const request: Request = [subject, object, action];
       const lines = some ?? this.#index.candidates(request);
-      linesLeft -= lines.length;
-      return linesLeft >= 0 && this.#enforce(request, lines, standingFor(object))[0];
+      const allowsAs = (sample: string): boolean =>
+        (linesLeft -= lines.length) >= 0 &&
+        this.#enforce(request, lines, standingFor(object, sample))[0];
+      if (isTopicName(object)) return allowsAs(object);
+      // A model that only compares names takes a pattern for a name, which no topic can have.
+      const isPattern = matcher.includes(`(${parts[1]},`) || matcher.includes("eval(");
+      return (
+        isPattern &&
+        samplesOf(object)
+          .slice(0, some && 1)
+          .some(allowsAs)
+      );
     };
-    const inMatcher = this.#model.matcher.match(QUOTED) ?? [];
-    // A matcher can derive the topics from the subject, as in `keyMatch(r.obj, r.sub + "-*")`.
-    const own = ["", ...inMatcher].flatMap((text) => [subject + text, text + subject]);
-    const common = [DEFAULT_TOPIC, "any-topic", ...inMatcher, ...(isTopicName(subject) ? own : [])];
-    if (common.some((name) => name !== "*" && allows(name))) return true;
-    const column = this.#model.fields.indexOf(this.#model.request[1].replace("r_", "p_"));
+    // A matcher can add to a name, as in `keyMatch(r.obj, r.sub + "-*")`.
+    const inMatcher = matcher.match(QUOTED) ?? [];
+    const added = matcher.includes("+") ? inMatcher : [];
+    const formsOf = (name: string): string[] => [
+      name,
+      ...added.flatMap((text) => [name + text, text + name]),
+    ];
+    const common = [DEFAULT_TOPIC, ...inMatcher, ...(isTopicName(subject) ? formsOf(subject) : [])];
+    if (["any-topic", ...common].some((name) => allows(name))) return true;
+    const column = fields.indexOf(parts[1].replace("r_", "p_"));
     return this.#bySubject.candidates([subject, "", action]).some((line) => {
-      const names = column === -1 ? line : [line[column] as string];
-      // The names above have covered `*`, which some models take for a name that no topic can have.
+      const names = column === -1 ? line : formsOf(line[column] as string);
       return [...names, ...(line.join().match(QUOTED) ?? [])].some(
-        (name) => name !== "*" && linesLeft > 0 && allows(name, [line]) && allows(name),
+        (name) => linesLeft > 0 && allows(name, [line]) && allows(name),
       );
     });
   }
@@ -157,14 +172,12 @@ export class PolicyEnforcer {
 }
 
 /**
- * Lets a pattern stand for the topics that it matches. It matches itself, which `^shop-.*` does not
- * in Casbin, and the patterns that match its text without the special characters.
+ * Lets a pattern stand for one of its names. It matches itself, so that its own line applies even if the
+ * sample is wrong, and the patterns that match the sample.
  */
-function standingFor(object: string): MatchRule | undefined {
-  if (isTopicName(object)) return undefined;
-  const plain = object.replaceAll(/[^\w.-]/g, "");
+function standingFor(object: string, sample: string): MatchRule {
   return (match, name, pattern) =>
-    name === object ? pattern === object || match(plain, pattern) : match(name, pattern);
+    name === object ? pattern === object || match(sample, pattern) : match(name, pattern);
 }
 
 /**

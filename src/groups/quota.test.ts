@@ -88,6 +88,17 @@ describe("shares of the table of groups", () => {
     assert.equal(lab.table.shares.of(""), 0);
   });
 
+  test("a text that gets shorter pays for no further offsets, however often a commit repeats it", () => {
+    const lab = new Lab();
+    fill(lab, "alice");
+    const offset = { topicId: 7, partition: 0, offset: 1, leaderEpoch: -1, metadata: "" };
+    const offsets = [offset, offset, offset, { ...offset, partition: 99, metadata: LONG }];
+    assert.equal(
+      lab.committed(lab.commit("", -1, { group: "alice-0", offsets })),
+      GROUP_ERROR.invalidCommitSize,
+    );
+  });
+
   test("assignments count, also of members that were admitted before", () => {
     const lab = new Lab();
     const members = Array.from({ length: 20 }, (_, n) => join(lab, "alice", `g${n}`));
@@ -182,5 +193,7 @@ describe("groups without members and offsets", () => {
     lab.pass(1);
     commit(lab, "alice", "other", 1);
     assert.deepEqual([...lab.table.groupIds], ["kept", "young", "other"]);
+    lab.table.forgetUnused(2 * limits.groupUnusedMs);
+    assert.deepEqual([...lab.table.groupIds], ["kept", "other"]);
   });
 });

@@ -140,9 +140,13 @@ export class GroupTable {
       const { metadata } = change;
       const known = this.offset(groupId, change);
       if (metadata === null || metadata === known?.metadata) continue;
-      bytes += offsetBytes(metadata) - (known === undefined ? 0 : offsetBytes(known.metadata));
+      // A shorter text is not credited, because a repeated partition, or an entry in flight, would get it too.
+      bytes += Math.max(
+        0,
+        offsetBytes(metadata) - (known === undefined ? 0 : offsetBytes(known.metadata)),
+      );
     }
-    return bytes <= 0 ? 0 : bytes + this.#uncountedBytes(groupId);
+    return bytes === 0 ? 0 : bytes + this.#uncountedBytes(groupId);
   }
 
   /** The same for an entry of this size with the result of a rebalance. */
@@ -185,7 +189,7 @@ export class GroupTable {
       case "deleted":
         if (known !== undefined) this.#delete(known);
     }
-    this.#forgetOldest();
+    this.forgetUnused(entry.appendedAt);
   }
 
   /** Removes the offsets of deleted topics. Looks at all groups. */
@@ -329,9 +333,10 @@ export class GroupTable {
     else this.#unused.delete(row);
   }
 
-  #forgetOldest(): void {
+  /** Removes the unused groups that are too old at this time of the entries' clock, or too many. */
+  forgetUnused(nowMs: number): void {
     for (const [row, sinceMs] of this.#unused) {
-      const isOld = this.#nowMs - sinceMs >= limits.groupUnusedMs;
+      const isOld = nowMs - sinceMs >= limits.groupUnusedMs;
       if (!isOld && this.#unusedBytes <= limits.groupsUnusedBytesMax) return;
       this.#delete(row);
     }

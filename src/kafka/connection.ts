@@ -154,7 +154,8 @@ export class KafkaConnection {
     // A server that closes drops what it reads, but must see the client's end behind it.
     if (this.#ending.signal.aborted) return true;
     if (this.#login.hasFailed) return false;
-    return this.#arriving?.mayArrive ?? this.#frames.bytes < Frames.LENGTH_BYTES + this.#aheadBytes;
+    if (this.#arriving !== undefined) return this.#arriving.mayArrive && !this.#frames.hasMessage;
+    return this.#frames.bytes < Frames.LENGTH_BYTES + this.#aheadBytes;
   }
 
   /** What is read without room. A client cannot hold room for a request before it has authenticated. */
@@ -171,7 +172,8 @@ export class KafkaConnection {
     if (this.#outbox.isBehind) return false;
     if (this.#ending.signal.aborted) return !this.#has(({ state }) => state === "running");
     // A producer with acks=0 may close the connection right after its last request.
-    return this.#hasEnded && !this.#has(({ handler }) => handler.isPipelined);
+    if (!this.#hasEnded || (this.#frames.hasMessage && !this.#isOver)) return false;
+    return !this.#has(({ handler }) => handler.isPipelined);
   }
 
   #has(holds: (exchange: Exchange) => boolean): boolean {

@@ -99,7 +99,8 @@ export class Coordinator {
   ): Promise<ReplyTo<Kind>> {
     const request = { ...unnumbered, request: ++this.#lastRequest } as unknown as GroupRequest;
     if (access === undefined) return this.#pass(groupId, request, subject);
-    const isConsumer = request.kind === "join" && request.protocolType === CONSUMER;
+    const isConsumer =
+      request.kind === "join" && request.protocolType === CONSUMER && access.allowsSomething;
     const own = isConsumer
       ? { topics: [topicsOf(request.protocols)], owner: "", isTaken: false }
       : undefined;
@@ -146,6 +147,7 @@ export class Coordinator {
 
   /** What decides about the permission for a group; undefined if there is no such group here. */
   #claimsOf(groupId: string): GroupClaims | undefined {
+    this.#forgetUnused();
     const use = this.#groups.useOf(groupId);
     if (use === undefined) return undefined;
     const { owner, isTaken, subscribed, topicIds } = use;
@@ -173,11 +175,18 @@ export class Coordinator {
   }
 
   describe(groupId: string): GroupDescription | undefined {
+    this.#forgetUnused();
     return this.#groups.describe(groupId);
   }
 
   list(): Iterable<ListedGroup> {
+    this.#forgetUnused();
     return this.#groups.list();
+  }
+
+  /** Entries do this too, but a quiet server has none. */
+  #forgetUnused(): void {
+    this.table?.forgetUnused(this.#options.clock.now());
   }
 
   /** Answers all requests that wait. Members then go on with the next coordinator. */

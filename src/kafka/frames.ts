@@ -14,6 +14,16 @@ export class Frames {
     return this.#received > 0;
   }
 
+  /** Whether `next` would return a message, or throw. */
+  get hasMessage(): boolean {
+    if (this.#received < Frames.LENGTH_BYTES) return false;
+    const length = Buffer.concat(
+      this.#chunks.slice(0, Frames.LENGTH_BYTES),
+      Frames.LENGTH_BYTES,
+    ).readInt32BE();
+    return this.#received >= Frames.LENGTH_BYTES + length;
+  }
+
   /** The bytes that have arrived, and that `next` has not returned. */
   get bytes(): number {
     return this.#received;

@@ -149,25 +149,24 @@ export class CallAccess {
     claims: GroupClaims | undefined,
     added?: GroupClaims,
   ): ProglogError | undefined {
-    const missing = this.#missingFor(claims) ?? (added && this.#missingFor(added));
+    const obstacle = this.#obstacleIn(claims) ?? (added && this.#obstacleIn(added));
     const name = JSON.stringify(group.slice(0, limits.topicNameCharsMax));
     // Only the log names the topic.
     const why =
-      missing === ""
+      obstacle?.topic === undefined
         ? "it reads no topic, and belongs to another client"
         : "that needs the permission to consume each topic that the group reads";
     const error =
-      missing === undefined
-        ? undefined
-        : (this.#refusalEverywhere() ??
-          denied(`${this.caller.subject} not permitted to use the consumer group ${name}: ${why}`));
-    this.#report("denied", missing || DEFAULT_TOPIC, error, group);
+      obstacle &&
+      (this.#refusalEverywhere() ??
+        denied(`${this.caller.subject} not permitted to use the consumer group ${name}: ${why}`));
+    this.#report("denied", obstacle?.topic ?? DEFAULT_TOPIC, error, group);
     return error;
   }
 
   /** Whether a list may have the group. Other clients can take a group that is not used, but do not see it. */
   allowsToSee(claims: GroupClaims | undefined): boolean {
-    return this.#missingFor(claims && { ...claims, isTaken: true }) === undefined;
+    return this.#obstacleIn(claims && { ...claims, isTaken: true }) === undefined;
   }
 
   /** Checks long lists in several turns of the event loop, so that `groupRefusal` finds the result. */
@@ -211,6 +210,10 @@ export class CallAccess {
     const { scope, actions, operators } = permission;
     if (scope === "none") return undefined;
     const error = caller.refusal(actions, scope === "cluster" ? DEFAULT_TOPIC : topic);
+    // Deleting this topic deletes all groups.
+    if (topic === GROUPS_TOPIC && permission === OPERATIONS.administerTopic) {
+      return caller.refusal(actions, DEFAULT_TOPIC);
+    }
     if (error === undefined) {
       return topic === GROUPS_TOPIC && permission === OPERATIONS.consume
         ? this.#refusalOfAllGroups()
@@ -231,10 +234,10 @@ export class CallAccess {
     );
   }
 
-  /** A topic of the group that the caller may not consume; "" if it is denied for another reason. */
-  #missingFor(claims: GroupClaims | undefined): string | undefined {
+  /** Undefined if the caller may use the group. `topic` is one that it may not consume, if that is the reason. */
+  #obstacleIn(claims: GroupClaims | undefined): { readonly topic?: string } | undefined {
     if (this.allowsAllGroups) return undefined;
-    if (this.#permission?.scope !== "group") return "";
+    if (this.#permission?.scope !== "group") return {};
     const { consumers } = this.#context;
     const { subject } = this.caller;
     let hasTopics = false;
@@ -243,17 +246,17 @@ export class CallAccess {
       for (const topic of list) {
         hasTopics = true;
         if (isKnown) break;
-        if (!this.#consumes(topic)) return topic;
+        if (!this.#consumes(topic)) return { topic };
       }
       if (!isKnown) consumers.set(list, (consumers.get(list) ?? new Set<string>()).add(subject));
     }
     if (hasTopics) return undefined;
-    if (!this.allowsSomething) return "";
+    if (!this.allowsSomething) return {};
     if (claims?.isTaken !== true || claims.owner === subject) return undefined;
     // A group of 0.2.0 gets its owner by the next request of a member.
     if (claims.owner === "" && this.#permission === OPERATIONS.joinGroup) return undefined;
     // Without an access list, every client is an administrator.
-    return this.#has(OPERATIONS.administerCluster.actions) ? undefined : "";
+    return this.#has(OPERATIONS.administerCluster.actions) ? undefined : {};
   }
 
   #consumes(topic: string): boolean {

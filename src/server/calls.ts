@@ -27,7 +27,7 @@ export function statusWith(observer: Observer): StatusOf {
         error: stack ?? message,
       });
     }
-    return toServiceError(openCallOf(call)?.topics?.shown(failure) ?? failure);
+    return toServiceError(openCallOf(call)?.access?.shown(failure) ?? failure);
   };
 }
 

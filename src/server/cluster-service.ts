@@ -81,7 +81,7 @@ export class ClusterService {
     return unary(this.#statusOf, async (bytes, call) => {
       if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;
       const request = decodeRequest(bytes);
-      const access = openCallOf(call)?.topics;
+      const access = openCallOf(call)?.access;
       if (OF_A_TOPIC.has(name)) access?.check(request.log);
       if (NAMING_A_TOPIC.has(name))
         access?.check((request as ControlMethods["DeleteTopic"]["request"]).name);

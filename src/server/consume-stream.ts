@@ -32,7 +32,7 @@ export function consumeStream(all: Tails, call: Call, options: StreamOptions): v
   const sink = new CallSink(call, options);
   try {
     const decoded = decodeConsumeRequest(call.request);
-    const tails = tailsOf(all, decoded, openCallOf(call)?.topics, lazySignalOf(call));
+    const tails = tailsOf(all, decoded, openCallOf(call)?.access, lazySignalOf(call));
     const request = tails instanceof Promise ? undefined : checkOffsets(tails.log, decoded);
     if (tails instanceof Promise || request === undefined || needsFreshness(tails, request)) {
       void followLater(tails, call, format, decoded, sink);

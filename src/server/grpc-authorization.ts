@@ -24,7 +24,7 @@ export function authorizing(gate: Gate, connections: GrpcConnections): ServerInt
     if (beginning === undefined || permission === undefined || permission.scope === "none") {
       return call as unknown as ServerInterceptingCall;
     }
-    beginning.topics = access;
+    beginning.access = access;
     if (requestStream || responseStream) {
       return new RevocableStream(call, beginning.stream, (revoke) => gate.watch(access, revoke));
     }

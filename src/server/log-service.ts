@@ -109,7 +109,7 @@ export class LogService {
           return records.propose(request, {
             span: spanOf(call),
             origin: new CallOrigin(call, this.#subjectAt),
-            access: openCallOf(call)?.topics,
+            access: openCallOf(call)?.access,
           });
         },
         (answer) => records.encode(answer),
@@ -122,7 +122,7 @@ export class LogService {
         const signal = lazySignalOf(call);
         const turn = (make: () => Promise<Buffer>): Promise<Buffer> =>
           inRoomOf(call, signal, async () => counted(call, await make()));
-        const access = openCallOf(call)?.topics;
+        const access = openCallOf(call)?.access;
         return consume(this.#tails, request, signal, spanOf(call), turn, access);
       }),
       ConsumeStream: (call) => this.#consumeStream(call, CONSUME_RESPONSES),
@@ -132,7 +132,7 @@ export class LogService {
         this.#checkOpen();
         const { log } = this.#tails;
         const asked = decodeListTopicsRequest(request);
-        return encodeListTopicsResponse(await listTopics(log, asked, openCallOf(call)?.topics));
+        return encodeListTopicsResponse(await listTopics(log, asked, openCallOf(call)?.access));
       }),
       CreateProducer: unary(statusOf, (request, call) => this.#createProducer(request, call)),
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
@@ -186,7 +186,7 @@ export class LogService {
     this.#checkOpen();
     if (log.appendAll === undefined)
       throw new ProglogError("UNKNOWN_LOG", "this log has no topics");
-    const access = openCallOf(call)?.topics;
+    const access = openCallOf(call)?.access;
     const batches = decodeProduceAllRequest(bytes).map((request) => {
       const { batch, expectedOffset } = request;
       return { to: targetOf(log, request, access) ?? DEFAULT, batch, expectedOffset };
@@ -209,7 +209,7 @@ export class LogService {
     const origin = new CallOrigin(call, this.#subjectAt);
     this.#checkOpen();
     const request = decodeCreateProducerRequest(bytes);
-    targetOf(log, request, openCallOf(call)?.topics);
+    targetOf(log, request, openCallOf(call)?.access);
     if (Buffer.byteLength(request.name) > limits.producerNameBytesMax) {
       throw new ProglogError(
         "INVALID_ARGUMENT",
@@ -224,7 +224,7 @@ export class LogService {
     const signal = lazySignalOf(call);
     this.#checkOpen();
     const request = decodeGetOffsetsRequest(bytes);
-    const { log } = await tailsOf(this.#tails, request, openCallOf(call)?.topics, signal);
+    const { log } = await tailsOf(this.#tails, request, openCallOf(call)?.access, signal);
     const { timestampMs, linearizable } = request;
     const { topicEpoch } = log;
     if (timestampMs !== undefined) {

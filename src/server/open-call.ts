@@ -19,7 +19,7 @@ export class OpenCall extends Holding {
   /** The connection must stay open until the end of this call. */
   readonly isAwaited: boolean;
   /** Checks the topics and groups that its messages name; undefined without access control. */
-  topics: CallAccess | undefined;
+  access: CallAccess | undefined;
   readonly #requests: RequestMeter;
 
   constructor(

@@ -46,7 +46,7 @@ export class ProduceGroups {
     this.#call = call;
     this.#options = options;
     const origin = new CallOrigin(call, options.subjectAt);
-    this.#caller = { origin, access: openCallOf(call)?.topics };
+    this.#caller = { origin, access: openCallOf(call)?.access };
     call.on("data", (message: Buffer) => this.#receive(message));
     call.on("end", () => this.#endWith(undefined));
     call.on("drain", () => {
@@ -90,7 +90,7 @@ export class ProduceGroups {
       return;
     }
     const { id, parts } = group;
-    openCallOf(this.#call)?.topics?.beginRequest();
+    openCallOf(this.#call)?.access?.beginRequest();
     this.#groups += 1;
     this.#bytes += message.length;
     this.#options.inFlight.add(message.length);

@@ -95,7 +95,7 @@ export class ProduceStream {
     this.#statusOf = options.statusOf;
     this.#onClose = options.onClose;
     const origin = new CallOrigin(call, options.subjectAt);
-    this.#caller = { stream: this.#stream, origin, access: openCallOf(call)?.topics };
+    this.#caller = { stream: this.#stream, origin, access: openCallOf(call)?.access };
     call.on("data", (request: Buffer) => {
       this.#receive(request);
     });

@@ -28,6 +28,7 @@ p, alice, news-secret, administer, deny
 p, bob, salaries, consume, allow
 p, bob, ${GROUPS_TOPIC}, consume, allow
 p, carol, *, consume, allow
+p, carol, _*, administer, allow
 p, carol, vault, consume, deny
 `;
 
@@ -152,6 +153,10 @@ test("clients of different topics", async (t) => {
     assert.deepEqual(await reads(carol), [7, 403, TOPIC_DENIED]);
     assert.deepEqual(await reads(bob), [0, 200, 0], "by a line that names it");
     assert.deepEqual(await reads(root), [0, 200, 0], "as an operator");
+  });
+
+  await t.test("only an administrator of the cluster can delete that topic", async () => {
+    assert.equal((await carol.control("DeleteTopic", { name: GROUPS_TOPIC })).status, 7);
   });
 
   await t.test("a line that denies administer for a topic wins on all ports", async () => {

@@ -227,3 +227,14 @@ test("connections that stall are closed while others wait, and return all memory
   await until(() => meter.free === meter.bytesMax);
   assert.equal((await client.ask(METADATA, 9, { topics: [] })).errorCode, 0);
 });
+
+test("a batch with acks=0 is appended if it waits behind a fetch, and the client has closed", async () => {
+  await using server = await startTestServer();
+  using client = await withBatches(server, [[], []]);
+  const [host, port] = server.kafka.split(":");
+  const closing = connect({ host, port: Number(port) }).resume();
+  const waiting = requestFrame(FETCH, 12, fetchOf(1, MiB, { maxWaitMs: 200 }));
+  closing.end(Buffer.concat([waiting, requestFrame(PRODUCE, 9, produceOf(1, 100_000, 0))]));
+  await once(closing, "close");
+  assert.deepEqual(await fetched(client, fetchOf(2, MiB, { maxWaitMs: 0 })), [0, 1]);
+});
