@@ -37,6 +37,7 @@ export {
   RecordCursor,
   unsupportedCompression,
 } from "./record-batch-read.ts";
+export { correctNewestTime, lacksNewestTime, stampAppendTime } from "./record-batch-time.ts";
 export {
   BatchBuilder,
   type BatchBuilderOptions,
@@ -84,9 +85,15 @@ export { TableUsage } from "./table-usage.ts";
 export * from "./text.ts";
 export * from "./topic.ts";
 export {
+  allowsDeletion,
   checkTopicSettings,
+  hasAppendTimes,
   isDeletedWhenEmpty,
   retentionOf,
+  settingInteger,
+  settingItems,
+  settingsFromStore,
+  settingsToStore,
   type TopicRetentionRule,
 } from "./topic-settings.ts";
 export { Turns } from "./turns.ts";

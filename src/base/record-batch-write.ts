@@ -245,7 +245,7 @@ function isWithin(value: number, max: number): boolean {
   return Number.isSafeInteger(value) && value >= 0 && value <= max;
 }
 
-function setInt64(view: DataView, at: number, value: number): void {
+export function setInt64(view: DataView, at: number, value: number): void {
   view.setInt32(at, Math.floor(value / 4294967296));
   view.setUint32(at + 4, value >>> 0);
 }

@@ -8,11 +8,21 @@ export interface TopicRetentionRule {
   readonly retentionBytes: number;
 }
 
-/** As in Kafka, retention does not apply to a topic that is only compacted: each key must keep its value. */
+/** As in Kafka, records are deleted only if `cleanup.policy` includes `delete`, which is the default. */
+export function allowsDeletion(settings: TopicSettings): boolean {
+  return settings["cleanup.policy"]?.includes("delete") ?? true;
+}
+
 export function retentionOf(settings: TopicSettings): TopicRetentionRule {
-  if (settings["cleanup.policy"] === "compact") return { retentionMs: -1, retentionBytes: -1 };
-  const { "retention.ms": ms = "-1", "retention.bytes": bytes = "-1" } = settings;
-  return { retentionMs: Number(ms), retentionBytes: Number(bytes) };
+  if (!allowsDeletion(settings)) return { retentionMs: -1, retentionBytes: -1 };
+  const { "retention.ms": ms, "retention.bytes": bytes } = settings;
+  return { retentionMs: limitOf(ms), retentionBytes: limitOf(bytes) };
+}
+
+/** No age and no size reaches 2^53. */
+function limitOf(value = "-1"): number {
+  const limit = Number(value);
+  return limit >= 0 && limit < Number.MAX_SAFE_INTEGER ? limit : -1;
 }
 
 /** Whether a topic is deleted when all its records were removed. */
@@ -20,60 +30,155 @@ export function isDeletedWhenEmpty(settings: TopicSettings): boolean {
   return settings["delete.when.empty"] === "true";
 }
 
-const isNumber =
-  (min: number, max: number) =>
-  (value: string): boolean =>
-    /^-?\d+$/.test(value) && Number(value) >= min && Number(value) <= max;
+/** Whether records get the time of their append instead of the producer's. */
+export function hasAppendTimes(settings: TopicSettings): boolean {
+  return settings["message.timestamp.type"] === "LogAppendTime";
+}
 
-const isOneOf =
-  (...values: readonly string[]) =>
-  (value: string): boolean =>
-    values.includes(value);
+/** The items of a list, as Kafka reads them: without spaces around them, and each once. */
+export function settingItems(list: string): string[] {
+  if (list.trim() === "") return [];
+  return [...new Set(list.split(",").map((item) => item.trim()))];
+}
+
+/** A signed number of so many bits, as Kafka reads it; undefined if the text is none. */
+export function settingInteger(text: string, bits: 32 | 64): bigint | undefined {
+  const [, sign = "", digits] = /^([+-]?)0*(\d{1,19})$/.exec(text.trim()) ?? [];
+  if (digits === undefined) return undefined;
+  const number = BigInt(sign + digits);
+  return BigInt.asIntN(bits, number) === number ? number : undefined;
+}
+
+interface SettingType {
+  /** The one spelling of a value that readers of the setting see; undefined if it is not accepted. */
+  readonly parse: (value: string) => string | undefined;
+  readonly what: string;
+  /** The nearest value that release 0.2.0 accepts, and that deletes no more records there. */
+  readonly substitute?: (parsed: string) => string;
+}
+
+const integer =
+  (bits: 32 | 64, min = -Infinity) =>
+  (value: string): string | undefined => {
+    const number = settingInteger(value, bits);
+    return number !== undefined && number >= min ? String(number) : undefined;
+  };
+
+const within =
+  (min: number, max: number) =>
+  (parsed: string): string =>
+    String(Math.min(max, Math.max(min, Number(parsed))));
+
+function oneOf(value: string, values: readonly string[]): string | undefined {
+  return values.find((each) => each === value);
+}
+
+const POLICIES = ["delete", "compact"];
 
 /**
- * The settings with an effect or a restriction, and what they accept. Others are only stored and
- * shown, because Kafka's tools set them.
+ * The settings with an effect, and what they accept, which is what Kafka accepts. Others are only
+ * stored and shown, because Kafka's tools set them.
  */
-const TYPED: Readonly<Record<string, { accepts: (value: string) => boolean; what: string }>> = {
-  "retention.ms": {
-    accepts: isNumber(-1, Number.MAX_SAFE_INTEGER),
-    what: "a number of milliseconds, or -1 to keep records for ever",
-  },
-  "retention.bytes": {
-    accepts: isNumber(-1, Number.MAX_SAFE_INTEGER),
-    what: "a number of bytes, or -1 to keep everything",
-  },
-  "max.message.bytes": {
-    accepts: isNumber(1, batchBytesMax),
-    what: `a number of bytes up to ${batchBytesMax}`,
-  },
-  "cleanup.policy": {
-    accepts: isOneOf("delete", "compact", "compact,delete", "delete,compact"),
-    what: '"delete" or "compact"',
-  },
-  "message.timestamp.type": { accepts: isOneOf("CreateTime"), what: '"CreateTime"' },
-  "delete.when.empty": { accepts: isOneOf("true", "false"), what: '"true" or "false"' },
-};
+const TYPED: ReadonlyMap<string, SettingType> = new Map(
+  Object.entries<SettingType>({
+    "retention.ms": {
+      parse: integer(64, -1),
+      what: "a number of milliseconds, or -1 to keep records for ever",
+      substitute: within(-1, Number.MAX_SAFE_INTEGER),
+    },
+    "retention.bytes": {
+      parse: integer(64),
+      what: "a number of bytes, or -1 to keep everything",
+      substitute: within(-1, Number.MAX_SAFE_INTEGER),
+    },
+    "max.message.bytes": {
+      parse: integer(32, 0),
+      what: "a number of bytes below 2^31",
+      substitute: within(1, batchBytesMax),
+    },
+    "cleanup.policy": {
+      parse: (value) => {
+        const items = settingItems(value);
+        return items.every((item) => POLICIES.includes(item)) ? items.join(",") : undefined;
+      },
+      what: 'a list of "delete" and "compact"',
+      substitute: (parsed) => parsed || "compact",
+    },
+    "message.timestamp.type": {
+      parse: (value) => oneOf(value.trim(), ["CreateTime", "LogAppendTime"]),
+      what: '"CreateTime" or "LogAppendTime"',
+      substitute: () => "CreateTime",
+    },
+    "delete.when.empty": {
+      parse: (value) => oneOf(value.trim().toLowerCase(), ["true", "false"]),
+      what: '"true" or "false"',
+    },
+  }),
+);
 
-/** Throws `INVALID_ARGUMENT` if a value is not accepted, or if there are too many settings. */
-export function checkTopicSettings(settings: TopicSettings): void {
-  for (const [name, value] of Object.entries<unknown>(settings)) {
-    if (typeof value !== "string") {
-      throw invalid(
-        `the setting ${name} of a topic must be a text like "1000", not a ${typeof value}`,
-      );
-    }
-    const type = Object.hasOwn(TYPED, name) ? TYPED[name] : undefined;
-    if (type === undefined || type.accepts(value)) continue;
-    throw invalid(
-      `the setting ${name} of a topic must be ${type.what}, not "${value.slice(0, 100)}"`,
-    );
-  }
-  const bytes = new TextEncoder().encode(JSON.stringify(settings)).length;
-  if (bytes <= topicSettingsBytesMax) return;
+/**
+ * The settings as a topic has them: each value with an effect in its one spelling. Throws
+ * `INVALID_ARGUMENT` if a value is not accepted, or if there are too many settings.
+ */
+export function checkTopicSettings(given: TopicSettings): TopicSettings {
+  const pairs = Object.entries<unknown>(given).map(([name, value]) => [
+    name,
+    checkValue(name, value),
+  ]);
+  const settings = Object.fromEntries(pairs) as TopicSettings;
+  const bytes = new TextEncoder().encode(JSON.stringify(settingsToStore(settings))).length;
+  if (bytes <= topicSettingsBytesMax) return settings;
   throw invalid(
     `the settings of a topic have ${bytes} bytes; at most ${topicSettingsBytesMax} are allowed`,
   );
+}
+
+function checkValue(name: string, value: unknown): string {
+  if (typeof value !== "string") {
+    throw invalid(
+      `the setting ${name} of a topic must be a text like "1000", not a ${typeof value}`,
+    );
+  }
+  const type = TYPED.get(name);
+  if (type === undefined) return value;
+  const parsed = type.parse(value);
+  if (parsed !== undefined) return parsed;
+  throw invalid(
+    `the setting ${name} of a topic must be ${type.what}, not "${value.slice(0, 100)}"`,
+  );
+}
+
+const EXACT = ".exact";
+
+/**
+ * The settings as the log stores them. Release 0.2.0 reads them too, so a value that it does not
+ * accept has a substitute, and stands under a second name, which 0.2.0 keeps and ignores. It has
+ * quotes there, because 0.2.0 drops empty values.
+ */
+export function settingsToStore(settings: TopicSettings): TopicSettings {
+  const stored = { ...settings };
+  for (const [name, { parse, substitute }] of TYPED) {
+    const value = settings[name];
+    if (value === undefined || substitute === undefined) continue;
+    // Release 0.2.0 has stored other spellings, such as "007".
+    if (substitute(value) === value || parse(value) !== value) continue;
+    stored[name] = substitute(value);
+    stored[name + EXACT] = JSON.stringify(value);
+  }
+  return stored;
+}
+
+/** Reverses `settingsToStore`. If release 0.2.0 has changed a setting since, its value counts. */
+export function settingsFromStore(stored: TopicSettings): TopicSettings {
+  let settings = stored;
+  for (const [name, { parse, substitute }] of TYPED) {
+    if (stored[name + EXACT] === undefined) continue;
+    const { [name + EXACT]: quoted = "", ...rest } = settings;
+    const exact = parse(quoted.slice(1, -1));
+    const isCurrent = exact !== undefined && substitute?.(exact) === stored[name];
+    settings = isCurrent ? { ...rest, [name]: exact } : rest;
+  }
+  return settings;
 }
 
 function invalid(message: string): ProglogError {

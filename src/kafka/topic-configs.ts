@@ -1,4 +1,4 @@
-import { limits } from "../base/index.ts";
+import { limits, settingInteger } from "../base/index.ts";
 
 /** Types of settings in DescribeConfigs. */
 const TYPE = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
@@ -12,22 +12,25 @@ interface TopicConfig {
   readonly problem: (value: string) => string | undefined;
 }
 
-const INT_MAX = 2n ** 31n - 1n;
 const LONG_MAX = 2n ** 63n - 1n;
 
-const isInteger =
-  (max: bigint) =>
-  (value: string): boolean =>
-    /^-?\d+$/.test(value) && BigInt(value) >= -max - 1n && BigInt(value) <= max;
+/** Java's decimal numbers may end with the letter of their type. */
+const DOUBLE = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?[df]?$/i;
 
 const TYPES: Readonly<
   Record<TypeName, { readonly accepts: (value: string) => boolean; readonly what: string }>
 > = {
   boolean: { accepts: (value) => /^(true|false)$/i.test(value), what: '"true" or "false"' },
   string: { accepts: () => true, what: "a text" },
-  int: { accepts: isInteger(INT_MAX), what: "a whole number of 32 bits" },
-  long: { accepts: isInteger(LONG_MAX), what: "a whole number of 64 bits" },
-  double: { accepts: (value) => Number.isFinite(Number(value)), what: "a number" },
+  int: {
+    accepts: (value) => settingInteger(value, 32) !== undefined,
+    what: "a whole number of 32 bits",
+  },
+  long: {
+    accepts: (value) => settingInteger(value, 64) !== undefined,
+    what: "a whole number of 64 bits",
+  },
+  double: { accepts: (value) => DOUBLE.test(value), what: "a number" },
   list: { accepts: () => true, what: "a list" },
 };
 
@@ -48,8 +51,8 @@ function missing(reason: string): TopicConfig {
 const CODECS = ["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
 /**
- * The settings of a topic in Kafka 4.4, with the values that describe this server. Only retention has an
- * effect; the others are stored and shown, because tools set them.
+ * The settings of a topic in Kafka 4.4, with the values that describe this server. The log checks
+ * those with an effect; the others are stored and shown, because tools set them.
  */
 export const TOPIC_CONFIGS: ReadonlyMap<string, TopicConfig> = new Map(
   Object.entries({
@@ -104,8 +107,11 @@ export function isListConfig(name: string): boolean {
   return TOPIC_CONFIGS.get(name)?.type === TYPE.list;
 }
 
-/** The setting of ours that deletes a topic with its last record. */
-const OWN: ReadonlySet<string> = new Set(["delete.when.empty"]);
+/**
+ * Settings that are shown only if a topic has them: ours that deletes a topic with its last record,
+ * and Kafka's for tests with small segments.
+ */
+const UNLISTED: ReadonlySet<string> = new Set(["delete.when.empty", "internal.segment.bytes"]);
 
 /** Why a topic cannot have a setting; undefined if it can. The log checks the values of some others. */
 export function configProblem(
@@ -113,11 +119,13 @@ export function configProblem(
   value: string,
   votersCount: number,
 ): string | undefined {
-  if (OWN.has(name)) return undefined;
+  if (UNLISTED.has(name)) return undefined;
   const known = TOPIC_CONFIGS.get(name);
   if (known === undefined) return `there is no setting "${name}" of a topic`;
-  const problem = known.problem(value);
+  const problem = known.problem(value.trim());
   if (problem !== undefined) return `${name} cannot be "${value}": ${problem}`;
+  // The log would remove the setting, and then delete records.
+  if (name === "cleanup.policy" && value === "") return "cleanup.policy cannot be empty";
   if (name !== "min.insync.replicas") return undefined;
   const count = Number(value);
   if (count >= 1 && count <= votersCount) return undefined;

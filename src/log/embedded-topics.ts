@@ -2,9 +2,11 @@ import {
   checkTopicName,
   DEFAULT_TOPIC,
   ENTRY_TYPE,
+  hasAppendTimes,
   offsetOutOfRange,
   ProglogError,
   putU32,
+  stampAppendTime,
   stampBatch,
   TOPICS_LEVEL,
   unknownOptions,
@@ -223,7 +225,13 @@ class TopicRecords extends EmbeddedRecords {
     records: readonly RecordInput<string | Uint8Array>[],
   ): Promise<{ readonly baseOffset: number }> {
     return this.#writer.append(records, (batch, appendedAt) => {
-      const { topicId, partition, nextOffset: baseOffset } = this.#topics.partitionFor(this.#of);
+      const {
+        topic,
+        topicId,
+        partition,
+        nextOffset: baseOffset,
+      } = this.#topics.partitionFor(this.#of);
+      if (hasAppendTimes(topic.settings)) stampAppendTime(batch, appendedAt);
       stampBatch(batch, baseOffset, this.#writer.log.hardState.term);
       const payload = encodeParts([{ topicId, partition, batch }]);
       this.#writer.put(ENTRY_TYPE.topicRecords, payload, { appendedAt });

@@ -18,7 +18,7 @@ export type TopicRequest =
       readonly name: string;
       /** Undefined: one for a new topic, and no change for others. */
       readonly partitions?: number | undefined;
-      /** For `set`: these settings change, and an empty value removes one. */
+      /** For `set`: these settings change, and an empty value removes one. A space is an empty list. */
       readonly settings?: TopicSettings | undefined;
     }
   | {
@@ -38,9 +38,9 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
   if (name === DEFAULT_TOPIC) throw aboutDefault();
   if (request.kind === "create") {
     if (topics.named(name) !== undefined) throw exists(name);
-    const { partitions = 1, settings = {} } = request;
+    const { partitions = 1 } = request;
     checkPartitionCount(partitions);
-    checkTopicSettings(settings);
+    const settings = checkTopicSettings(request.settings ?? {});
     checkRoom(topics, partitions);
     return { kind: "create", name, partitions, settings };
   }
@@ -72,8 +72,9 @@ function planSettings(
   }
   checkRoom(topics, partitions - count);
   const all = Object.entries({ ...topic.settings, ...changed });
-  const settings = Object.fromEntries(all.filter(([, value]) => value !== ""));
-  checkTopicSettings(settings);
+  const settings = checkTopicSettings(
+    Object.fromEntries(all.filter(([name]) => changed[name] !== "")),
+  );
   const isSame =
     partitions === count &&
     JSON.stringify(sorted(settings)) === JSON.stringify(sorted(topic.settings));

@@ -13,6 +13,8 @@ import {
   ProglogError,
   putU32,
   putU64,
+  settingsFromStore,
+  settingsToStore,
 } from "../base/index.ts";
 import type { TopicSettings } from "../base/index.ts";
 import type { OffsetRange } from "./erased-batch.ts";
@@ -195,7 +197,7 @@ const NOTHING = new Uint8Array(0);
 
 /** Settings are stored as JSON with sorted names, so that equal settings have equal bytes. */
 export function encodeSettings(settings: TopicSettings): Uint8Array {
-  const pairs = Object.entries(settings);
+  const pairs = Object.entries(settingsToStore(settings));
   if (pairs.length === 0) return NOTHING;
   pairs.sort(([a], [b]) => (a < b ? -1 : 1));
   return encoder.encode(JSON.stringify(Object.fromEntries(pairs)));
@@ -214,7 +216,7 @@ export function decodeSettings(bytes: Uint8Array): TopicSettings {
   if (!isObject || Object.values(value as object).some((each) => typeof each !== "string")) {
     throw malformed("the settings of a topic are malformed");
   }
-  return value as TopicSettings;
+  return settingsFromStore(value as TopicSettings);
 }
 
 function textOf(bytes: Uint8Array): string {

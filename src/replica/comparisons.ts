@@ -1,5 +1,7 @@
 import {
   assert,
+  BATCH_OVERHEAD_BYTES,
+  batchCodec,
   encodeBatch,
   isCompressed,
   isIncompleteBatch,
@@ -24,9 +26,6 @@ export interface ComparisonsParts {
   /** Called when a comparison that `compare` started has an outcome. */
   readonly onOutcome: (proposal: Proposal) => void;
 }
-
-/** The offset of the first byte that is equal in all attempts of a batch: after the checksum. */
-const ATTRIBUTES_AT = 21;
 
 /**
  * Compares repeated batches with the originals in the log, so that only true repetitions are
@@ -120,8 +119,13 @@ export class Comparisons {
 
 /** Returns undefined if a batch must be decompressed first. */
 function compareNow(original: Uint8Array, repeated: Uint8Array): "same" | "other" | undefined {
+  // The headers can differ, because the log sets times in them.
   const areEqual =
-    Buffer.compare(original.subarray(ATTRIBUTES_AT), repeated.subarray(ATTRIBUTES_AT)) === 0;
+    batchCodec(original) === batchCodec(repeated) &&
+    Buffer.compare(
+      original.subarray(BATCH_OVERHEAD_BYTES),
+      repeated.subarray(BATCH_OVERHEAD_BYTES),
+    ) === 0;
   // Without its removed or erased records, only the stamps can be compared.
   if (areEqual || isIncompleteBatch(original)) return "same";
   if (isCompressed(original) || isCompressed(repeated)) return undefined;

@@ -1,9 +1,11 @@
 import {
   assert,
   BatchBuilder,
+  hasAppendTimes,
   limits,
   ProglogError,
   putU32,
+  stampAppendTime,
   stampBatch,
   TOPICS_LEVEL,
 } from "../base/index.ts";
@@ -295,7 +297,7 @@ export class Decisions {
     const recordCount = this.#builder.count;
     const payload = this.#builder.finish({ baseOffset, leaderEpoch: turn.term });
     if (partition === undefined) this.#append(ENTRY_TYPE.records, turn, recordCount, payload);
-    else this.#parts.add(partition, payload);
+    else this.#parts.add(partition, timed(payload, partition, turn));
     return bytes;
   }
 
@@ -386,7 +388,7 @@ export class Decisions {
     if (!this.#parts.fits(batch.length, stamp?.id)) this.#closeParts(turn);
     const recordCount = content.kind === "batch" ? content.recordCount : 1;
     this.#willAppend(proposal, turn, baseOffset, recordCount, partition);
-    this.#parts.add(partition, batch, stamp?.id);
+    this.#parts.add(partition, timed(batch, partition, turn), stamp?.id);
   }
 
   /** Appends all batches in one entry, or refuses all of them. */
@@ -410,7 +412,7 @@ export class Decisions {
       offsets.set(partition, offsetsOf(batch).to);
       const { topicId, partition: number } = partition;
       appended.push({ baseOffset, topicEpoch: topicId });
-      parts.push({ topicId, partition: number, batch });
+      parts.push({ topicId, partition: number, batch: timed(batch, partition, turn) });
     }
     // Later appends of this turn follow these batches.
     for (const [partition, nextOffset] of offsets) this.#parts.appended(partition, nextOffset);
@@ -516,7 +518,7 @@ export class Decisions {
     partition?: Partition,
   ): void {
     const { term, appendedAt } = turn;
-    const timestampMs = timeOf(proposal, appendedAt);
+    const timestampMs = timeOf(proposal, appendedAt, partition);
     const answer = { baseOffset, recordCount, term, timestampMs, duplicate: false };
     proposal.answer = ofTopic(answer, partition);
     proposal.waitIndex = this.#lastIndex + 1;
@@ -538,7 +540,7 @@ export class Decisions {
     partition: Partition | undefined,
   ): void {
     const { baseOffset, recordCount, term, appendedAt } = batch;
-    const timestampMs = timeOf(proposal, appendedAt);
+    const timestampMs = timeOf(proposal, appendedAt, partition);
     const answer = { baseOffset, recordCount, term, timestampMs, duplicate: true };
     proposal.answer = ofTopic(answer, partition);
     proposal.waitIndex = batch.index;
@@ -561,7 +563,14 @@ function ofTopic(answer: AppendAnswer, partition: Partition | undefined): Append
   return partition === undefined ? answer : { ...answer, topicEpoch: partition.topicId };
 }
 
+/** The batch, changed in place if its topic wants the time of the append. */
+function timed(batch: Uint8Array, { topic }: Partition, { appendedAt }: Turn): Uint8Array {
+  if (hasAppendTimes(topic.settings)) stampAppendTime(batch, appendedAt);
+  return batch;
+}
+
 /** The timestamp of a single record in the log. The records of a batch have their own. */
-function timeOf({ content }: Proposal, appendedAt: number): number {
+function timeOf({ content }: Proposal, appendedAt: number, partition?: Partition): number {
+  if (partition !== undefined && hasAppendTimes(partition.topic.settings)) return appendedAt;
   return content.kind === "record" ? content.record.timestampMs || appendedAt : appendedAt;
 }

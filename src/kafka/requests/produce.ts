@@ -7,10 +7,12 @@ import {
   batchCodec,
   checkBatchChecksum,
   GROUPS_TOPIC,
+  hasAppendTimes,
   limits,
   ProglogError,
   readBatchHeader,
 } from "../../base/index.ts";
+import type { TopicSettings } from "../../base/index.ts";
 import type { CommitLog, CallAccess } from "../../server/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
@@ -119,15 +121,16 @@ async function append(
   const { stream, refusal } = order.begin(partition, header);
   try {
     if (typeof log === "number") throw refusalWith(log);
-    checkSize(batch, call, log);
+    checkSize(batch, settingsOf(call, log));
     const to = log === call.log ? undefined : { topic, partition: index };
     const { origin } = call;
     const adoptsProducer = refusal === undefined;
     const options = { to, stream, origin, adoptsProducer, signal: timeout };
-    const { baseOffset } = await call.log.appendBatch(batch, options);
+    const { baseOffset, timestampMs } = await call.log.appendBatch(batch, options);
     order.end(partition, header, stream);
     const { lowestOffset: logStartOffset } = log;
-    return { index, errorCode: KAFKA_ERROR.none, baseOffset, logStartOffset };
+    const logAppendTimeMs = hasAppendTimes(settingsOf(call, log)) ? timestampMs : -1;
+    return { index, errorCode: KAFKA_ERROR.none, baseOffset, logAppendTimeMs, logStartOffset };
   } catch (caught) {
     const own = call.shown(caught);
     order.end(partition, header, stream, own);
@@ -138,10 +141,13 @@ async function append(
   }
 }
 
-/** Clients split a batch after this error, and log its cause. */
-function checkSize({ length }: Uint8Array, call: KafkaCall, { topicEpoch }: CommitLog): void {
-  const topic = topicEpoch === undefined ? undefined : call.log.topicWithId(topicEpoch);
-  const bytesMax = Number(topic?.settings["max.message.bytes"] || limits.batchBytesMax);
+function settingsOf(call: KafkaCall, { topicEpoch }: CommitLog): TopicSettings {
+  return (topicEpoch === undefined ? undefined : call.log.topicWithId(topicEpoch))?.settings ?? {};
+}
+
+/** Clients split a batch after this error, and log its cause. The log has a limit of its own. */
+function checkSize({ length }: Uint8Array, settings: TopicSettings): void {
+  const bytesMax = Number(settings["max.message.bytes"] ?? limits.batchBytesMax);
   if (length <= bytesMax) return;
   const message = `a batch has ${length} bytes; the topic's max.message.bytes is ${bytesMax}`;
   throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });
