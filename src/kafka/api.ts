@@ -46,8 +46,8 @@ export class Api<Table extends ApiTable = ApiTable> {
   }
 
   /**
-   * Reads the rest of the message, after the header. Byte values are views of it. Throws
-   * `INVALID_ARGUMENT`.
+   * Reads the request after its header, and ignores bytes that follow it. Byte values are views of the
+   * message. Throws `INVALID_ARGUMENT`.
    */
   decodeRequest(reader: WireReader, version: number): Decoded<Table["request"]> {
     return this.#requests.decode(reader, version) as Decoded<Table["request"]>;
@@ -105,7 +105,8 @@ class MessageCodecs {
     const codec = this.#codec(version);
     try {
       const message = codec.read(reader);
-      reader.finish();
+      // Kafka ignores what follows a request, and librdkafka relies on that when it lists all topics.
+      if (this.#kind === "response") reader.finish();
       return message;
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;

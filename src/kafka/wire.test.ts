@@ -130,7 +130,7 @@ test("a string that is too long for the plain form is refused", () => {
 });
 
 test("invalid lengths, varints and truncated values are refused", () => {
-  assert.throws(() => reader(0xff, 0xfe).string(false), /length -2/);
+  assert.throws(() => reader(0xff, 0xfe).string(false), /is null/);
   assert.throws(() => reader(0xff, 0xff).string(false), /is null/);
   assert.throws(() => reader(0).bytes(true), /is null/);
   assert.throws(() => reader(0, 3, 65, 66).string(false), /3 bytes exceeds the 2 bytes left/);
@@ -145,7 +145,7 @@ test("invalid lengths, varints and truncated values are refused", () => {
 
 test("the number of array elements must fit into the message", () => {
   assert.throws(() => reader(0x7f, 0xff, 0xff, 0xff, 0, 0).arrayLength(false, 1), /2147483647/);
-  assert.throws(() => reader(0xff, 0xff, 0xff, 0xfe).nullableArrayLength(false, 1), /length -2/);
+  assert.equal(reader(0xff, 0xff, 0xff, 0xfe).nullableArrayLength(false, 1), -1);
   assert.throws(() => reader(0).arrayLength(true, 1), /is null/);
   assert.throws(() => reader(3, 0, 0, 0).arrayLength(true, 2), MALFORMED);
   assert.equal(reader(3, 0, 0, 0, 0).arrayLength(true, 2), 2);
@@ -154,7 +154,7 @@ test("the number of array elements must fit into the message", () => {
   assert.throws(() => counting.countElements(1), /more than 400000 elements/);
 });
 
-test("unknown tagged fields are skipped, and known ones must have their exact size", () => {
+test("unknown tagged fields are skipped, and known ones can have a wrong size", () => {
   const fields = [2, 0, 2, 9, 9, 5, 1, 7];
   const skipping = reader(...fields, 42);
   skipping.skipTaggedFields();
@@ -166,8 +166,9 @@ test("unknown tagged fields are skipped, and known ones must have their exact si
     return found;
   };
   assert.deepEqual(readFields(...fields), [7]);
-  assert.throws(() => readFields(1, 5, 2, 7, 7), /1 bytes follow/);
-  assert.throws(() => readFields(1, 5, 0, 7), MALFORMED);
-  assert.throws(() => readFields(1, 5, 9, 7), /9 bytes exceeds the 1 bytes left/);
+  assert.deepEqual(readFields(2, 5, 2, 7, 0, 5, 1, 8), [7, 8]);
+  assert.deepEqual(readFields(2, 5, 0, 7, 5, 9, 8), [7, 8]);
+  assert.throws(() => readFields(1, 5, 1), MALFORMED);
+  assert.throws(() => readFields(1, 4, 9, 7), /9 bytes exceeds the 1 bytes left/);
   assert.throws(() => readFields(0xff, 0xff, 0xff, 0xff, 0x0f, 1, 0), MALFORMED);
 });

@@ -1,7 +1,8 @@
 /**
  * The primitive types of the Kafka protocol. Numbers are big-endian. Strings, bytes and arrays have
  * a plain form, with a length of fixed size, and a compact form, in which a varint holds the length
- * plus one and 0 means null. Flexible versions of a message use the compact form.
+ * plus one and 0 means null. Flexible versions of a message use the compact form. As in Kafka, every
+ * negative length of the plain form means null.
  */
 import { limits, ProglogError } from "../base/index.ts";
 
@@ -30,18 +31,16 @@ export type Records = Uint8Array | readonly Uint8Array[];
 export class WireReader {
   readonly #bytes: Buffer;
   #at = 0;
-  #end: number;
   #elements = 0;
   #viewedBytes = 0;
 
   constructor(bytes: Buffer) {
     this.#bytes = bytes;
-    this.#end = bytes.length;
   }
 
   /** The number of bytes that were not read yet. */
   get remaining(): number {
-    return this.#end - this.#at;
+    return this.#bytes.length - this.#at;
   }
 
   /** The elements of arrays that were read, except numbers. */
@@ -103,7 +102,7 @@ export class WireReader {
   }
 
   nullableString(compact: boolean): string | null {
-    const length = this.#length(compact ? this.varint() - 1 : this.int16());
+    const length = compact ? this.varint() - 1 : this.int16();
     if (length < 0) return null;
     const at = this.#skip(length);
     return this.#bytes.toString("utf8", at, at + length);
@@ -115,7 +114,7 @@ export class WireReader {
 
   /** Record batches have the same format as other bytes. */
   nullableBytes(compact: boolean): Uint8Array | null {
-    const length = this.#length(compact ? this.varint() - 1 : this.int32());
+    const length = compact ? this.varint() - 1 : this.int32();
     if (length < 0) return null;
     const at = this.#skip(length);
     this.#viewedBytes += length;
@@ -134,7 +133,7 @@ export class WireReader {
   /** As `arrayLength`. Returns −1 for null. */
   nullableArrayLength(compact: boolean, elementBytesMin: number): number {
     const length = compact ? this.varint() - 1 : this.int32();
-    if (length < -1) throw malformed(`an array has the length ${length}`);
+    if (length < 0) return -1;
     if (length * elementBytesMin > this.remaining) {
       throw malformed(`an array of ${length} elements exceeds the ${this.remaining} bytes left`);
     }
@@ -150,21 +149,17 @@ export class WireReader {
   }
 
   /**
-   * Reads tagged fields. `read` must read the whole field and return true, or return false for an
-   * unknown tag, whose field is skipped.
+   * Reads tagged fields. `read` reads the field and returns true, or returns false for an unknown tag,
+   * whose field is skipped. Kafka does not check the size of a field that it knows, so a wrong one is
+   * no error here either.
    */
   taggedFields(read: (tag: number) => boolean): void {
     for (let count = this.varint(); count > 0; count--) {
       const tag = this.varint();
       const length = this.varint();
-      this.#require(length);
-      const messageEnd = this.#end;
-      const fieldEnd = this.#at + length;
-      // The field cannot read bytes that belong to the next one.
-      this.#end = fieldEnd;
-      if (!read(tag)) this.#at = fieldEnd;
-      this.finish();
-      this.#end = messageEnd;
+      const fieldEnd = Math.min(this.#at + length, this.#bytes.length);
+      if (read(tag)) this.#at = Math.max(this.#at, fieldEnd);
+      else this.#skip(length);
     }
   }
 
@@ -175,11 +170,6 @@ export class WireReader {
   /** Throws if bytes are left. */
   finish(): void {
     if (this.remaining > 0) throw malformed(`${this.remaining} bytes follow the last field`);
-  }
-
-  #length(length: number): number {
-    if (length < -1) throw malformed(`a value has the length ${length}`);
-    return length;
   }
 
   /** Returns the position before the skipped bytes. */

@@ -81,6 +81,11 @@ describe("exact bytes", () => {
     assert.deepEqual(encode(9), hex("00 00 00 00 00"));
   });
 
+  test("librdkafka's request for all topics, which has three bytes too many", () => {
+    const request = METADATA.decodeRequest(new WireReader(hex("00000000 01 00 00")), 13);
+    assert.equal(request.topics, null);
+  });
+
   test("a response of Fetch version 4 with two batches", () => {
     const partition = { partitionIndex: 1, errorCode: 0, highWatermark: 5, lastStableOffset: 5 };
     const records = [Uint8Array.of(1, 2), Uint8Array.of(3)];
@@ -126,11 +131,13 @@ type MessageKind = ReturnType<typeof messageKinds>[number];
 function messageKinds(api: Api) {
   return [
     {
+      isRequest: true,
       table: api.table.request,
       decode: api.decodeRequest.bind(api),
       encode: api.encodeRequest.bind(api),
     },
     {
+      isRequest: false,
       table: api.table.response,
       decode: api.decodeResponse.bind(api),
       encode: api.encodeResponse.bind(api),
@@ -166,13 +173,14 @@ function assertIncludes(actual: unknown, expected: unknown): void {
   }
 }
 
-test("each truncated message and each message with one more byte is refused", () => {
+test("each truncated message is refused, and bytes after a request are ignored", () => {
   const random = seededRandom(2);
-  forEachMessage(({ table, decode, encode }, version) => {
+  forEachMessage(({ table, decode, encode, isRequest }, version) => {
     const message = randomMessage(random, table, version);
     const bytes = written((writer) => encode(writer, message, version));
-    const longer = Buffer.concat([bytes, Buffer.alloc(1)]);
-    assert.throws(() => decode(new WireReader(longer), version), MALFORMED);
+    const longer = new WireReader(Buffer.concat([bytes, Buffer.of(1, 0, 255)]));
+    if (isRequest) assertIncludes(decode(longer, version), message);
+    else assert.throws(() => decode(longer, version), MALFORMED);
     for (let length = 0; length < Math.min(bytes.length, 100); length++) {
       assert.throws(() => decode(new WireReader(bytes.subarray(0, length)), version), MALFORMED);
     }
