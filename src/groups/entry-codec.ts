@@ -1,5 +1,6 @@
+import { assert } from "../base/index.ts";
 import { FieldReader, FieldWriter } from "./fields.ts";
-import type { OffsetChange, StoredGroup, StoredMember } from "./stored.ts";
+import type { GroupPartition, OffsetChange, StoredGroup, StoredMember } from "./stored.ts";
 
 /**
  * Entries about groups, little-endian (`FieldWriter`):
@@ -15,8 +16,15 @@ import type { OffsetChange, StoredGroup, StoredMember } from "./stored.ts";
  *
  * The owner of a group is stored like an offset of the topic `OWNER_TOPIC_ID`, with its name as the
  * metadata. A coordinator of 0.2.0 takes that for a deleted topic, so it can read entries and tables.
+ * A negative offset is stored in the same way: see `NEGATIVE_TOPIC_IDS`.
  */
 export const OWNER_TOPIC_ID: number = Number.MAX_SAFE_INTEGER;
+/**
+ * Clients commit −1 and −2 for the end and the start of a partition. Such an offset is stored without its
+ * sign, and with this number added to its topic id. In an entry, it follows a removal of the partition's
+ * offset, so that a coordinator of 0.2.0 finds none.
+ */
+export const NEGATIVE_TOPIC_IDS: number = 2 ** 52;
 const VERSION = 1;
 const KIND = { group: 1, offsets: 2, deleted: 3 } as const;
 
@@ -41,14 +49,42 @@ export function encodeGroupEntry(groupId: string, group: StoredGroup): Uint8Arra
   return writer.finish();
 }
 
+export function removalOf({ topicId, partition }: GroupPartition): OffsetChange {
+  return { topicId, partition, offset: 0, leaderEpoch: -1, metadata: null };
+}
+
+interface TopicOffset {
+  readonly topicId: number;
+  readonly offset: number;
+}
+
+/** An offset as entries and tables have it. */
+export function withoutSign<T extends TopicOffset>(committed: T): T {
+  const { topicId, offset } = committed;
+  if (offset >= 0) return committed;
+  return { ...committed, topicId: topicId + NEGATIVE_TOPIC_IDS, offset: -offset };
+}
+
+/** The reverse of `withoutSign`. */
+export function withSign<T extends TopicOffset>(stored: T): T {
+  const { topicId, offset } = stored;
+  if (topicId < NEGATIVE_TOPIC_IDS || topicId === OWNER_TOPIC_ID) return stored;
+  return { ...stored, topicId: topicId - NEGATIVE_TOPIC_IDS, offset: -offset };
+}
+
 export function encodeOffsetsEntry(
   groupId: string,
   changes: Iterable<OffsetChange>,
   count: number,
 ): Uint8Array {
+  const given = [...changes];
+  assert(given.length === count, "`count` is the number of changes");
+  const stored = given.flatMap((change) =>
+    change.offset < 0 ? [removalOf(change), withoutSign(change)] : change,
+  );
   const writer = begin(KIND.offsets, groupId);
-  writer.u32(count);
-  for (const { topicId, partition, leaderEpoch, offset, metadata } of changes) {
+  writer.u32(stored.length);
+  for (const { topicId, partition, leaderEpoch, offset, metadata } of stored) {
     writer.u64(topicId);
     writer.u32(partition);
     writer.u32(leaderEpoch);
@@ -85,8 +121,10 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
       return { kind: "group", groupId, group, hasMembers: decodeGroup(group).members.length > 0 };
     }
     case KIND.offsets: {
-      const changes = list(reader, readChange);
+      const stored = list(reader, readChange).map(withSign);
       reader.end();
+      // The removal before a negative offset is only for 0.2.0.
+      const changes = stored.filter((_, at) => (stored[at + 1]?.offset ?? 0) >= 0);
       return { kind: "offsets", groupId, changes };
     }
     case KIND.deleted:

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { limits } from "../base/index.ts";
 import { decodeEntry } from "./entry-codec.ts";
+import { GroupTable } from "./table.ts";
 import { Lab } from "./testing/lab.ts";
 
 const offset = { topicId: 7, partition: 0, offset: 5, leaderEpoch: -1, metadata: "" };
@@ -63,11 +64,20 @@ describe("commits", () => {
     }
   });
 
-  test("a negative offset removes the stored one", () => {
+  test("a negative offset replaces the stored one, and is kept with its text", () => {
     const lab = new Lab();
-    lab.commit("", -1);
-    lab.commit("", -1, { offsets: [{ ...offset, offset: -1 }] });
-    assert.equal(lab.table.offset("g", offset), undefined);
+    lab.commit("", -1, { offsets: [offset, { ...offset, partition: 1 }] });
+    for (const next of [-2, -1, 0, Number.MIN_SAFE_INTEGER, 3]) {
+      lab.commit("", -1, { offsets: [{ ...offset, offset: next, metadata: "text" }] });
+      const restored = new GroupTable();
+      restored.restore(lab.table.encode());
+      for (const table of [lab.table, restored]) {
+        const stored = table.offset("g", offset);
+        assert.deepEqual([stored?.offset, stored?.metadata], [next, "text"]);
+        assert.deepEqual([...table.topicIds], [7]);
+        assert.equal(table.bytes, table.encode().length);
+      }
+    }
   });
 
   test("a commit that fits into no entry gets 28", () => {

@@ -1,6 +1,6 @@
 import { limits } from "../base/index.ts";
 import type { GroupContext, WaitingOffsets } from "./context.ts";
-import { encodeOffsetsEntry } from "./entry-codec.ts";
+import { encodeOffsetsEntry, removalOf } from "./entry-codec.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type {
   CommitEvent,
@@ -107,16 +107,9 @@ function accepted<P extends NamedPartition>(
   });
 }
 
-/** A negative offset means that there is none, as in the answer to OffsetFetch. */
 function changeOf(committed: CommittedPartition & { readonly topicId: number }): OffsetChange {
   const { topicId, partition, offset, leaderEpoch, metadata } = committed;
-  if (offset < 0) return removalOf(committed);
   return { topicId, partition, offset, leaderEpoch, metadata: metadata ?? "" };
-}
-
-function removalOf(each: { readonly topicId: number; readonly partition: number }): OffsetChange {
-  const { topicId, partition } = each;
-  return { topicId, partition, offset: 0, leaderEpoch: -1, metadata: null };
 }
 
 function store(
@@ -146,7 +139,13 @@ function store(
 }
 
 function sizeOf(changes: readonly OffsetChange[]): number {
-  return changes.reduce((sum, { metadata }) => sum + CHANGE_BYTES + textBytes(metadata ?? ""), 0);
+  let bytes = 0;
+  for (const { offset, metadata } of changes) {
+    bytes += CHANGE_BYTES + textBytes(metadata ?? "");
+    // A negative offset follows a removal.
+    if (offset < 0) bytes += CHANGE_BYTES + textBytes("");
+  }
+  return bytes;
 }
 
 function isAppending({ appends }: GroupContext): boolean {

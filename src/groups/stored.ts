@@ -47,7 +47,7 @@ export interface GroupPartition {
 }
 
 export interface StoredOffset {
-  /** The offset of the next record to process. */
+  /** The offset of the next record to process. A negative one is no position, but is kept for the client. */
   readonly offset: number;
   /** −1 if the client did not send it. */
   readonly leaderEpoch: number;

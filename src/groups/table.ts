@@ -1,6 +1,13 @@
 import { limits } from "../base/index.ts";
 import type { Entry } from "../base/index.ts";
-import { decodeEntry, decodeGroup, OWNER_TOPIC_ID, protocolTypeIn } from "./entry-codec.ts";
+import {
+  decodeEntry,
+  decodeGroup,
+  OWNER_TOPIC_ID,
+  protocolTypeIn,
+  withoutSign,
+  withSign,
+} from "./entry-codec.ts";
 import { FieldReader, FieldWriter, textBytes } from "./fields.ts";
 import { Shares } from "./shares.ts";
 import { NEW_GROUP } from "./stored.ts";
@@ -212,7 +219,8 @@ export class GroupTable {
    *     offset    topic id u64 · partition u32 · leader epoch i32 · offset u64 · committed at u64 ·
    *               metadata text
    *
-   * The owner is the last offset: see `OWNER_TOPIC_ID`.
+   * Negative offsets follow the others, and the owner is the last offset: see `NEGATIVE_TOPIC_IDS` and
+   * `OWNER_TOPIC_ID`.
    */
   encode(): Uint8Array {
     const writer = new FieldWriter(this.bytes);
@@ -266,7 +274,8 @@ export class GroupTable {
           setGroup(row, { group, hasMembers: decodeGroup(group).members.length > 0 });
         this.#readOffsets(reader, row);
       });
-      row.encoded = reader.readSince(rowAt);
+      // Otherwise, an outdated offset was left out.
+      if (reader.at - rowAt === encodedBytes(row)) row.encoded = reader.readSince(rowAt);
       if (reader.at - stepAt < STEP_BYTES) continue;
       stepAt = reader.at;
       yield;
@@ -284,10 +293,12 @@ export class GroupTable {
       if (!isNext) throw outOfOrder(reader);
       last = { topicId, partition };
       const leaderEpoch = reader.i32();
-      const offset = reader.u64();
+      const { topicId: id, offset } = withSign({ topicId, offset: reader.u64() });
       const committedAt = reader.u64();
       const metadata = reader.text();
-      this.#store(row, topicId, partition, { offset, leaderEpoch, metadata, committedAt });
+      // 0.2.0 can keep a negative offset beside the one that replaced it.
+      if (offset < 0 && row.offsets.get(id)?.has(partition) === true) continue;
+      this.#store(row, id, partition, { offset, leaderEpoch, metadata, committedAt });
     }
   }
 
@@ -322,7 +333,7 @@ export class GroupTable {
   }
 
   #count(row: Row, sign: 1 | -1): void {
-    const bytes = sign * (row.bytes + (row.owner === "" ? 0 : offsetBytes(row.owner)));
+    const bytes = sign * encodedBytes(row);
     this.#bytes += bytes;
     if (!isUnused(row)) {
       this.#shares.add(row.owner, sign * row.bytes);
@@ -386,6 +397,10 @@ function isUnused({ hasMembers, offsets }: Row): boolean {
   return !hasMembers && offsets.size === 0;
 }
 
+function encodedBytes({ bytes, owner }: Row): number {
+  return bytes + (owner === "" ? 0 : offsetBytes(owner));
+}
+
 function setGroup(
   row: Row,
   { group, hasMembers }: { readonly group: Uint8Array; readonly hasMembers: boolean },
@@ -404,11 +419,14 @@ function encodeRow({ id, owner, group, offsets }: Row): Uint8Array {
   let count = owner === "" ? 0 : 1;
   for (const partitions of offsets.values()) count += partitions.size;
   writer.u32(count);
+  const negative: PartitionOffset[] = [];
   for (const [topicId, partitions] of sorted(offsets)) {
     for (const [partition, stored] of sorted(partitions)) {
-      writeOffset(writer, topicId, partition, stored);
+      if (stored.offset < 0) negative.push(withoutSign({ topicId, partition, ...stored }));
+      else writeOffset(writer, topicId, partition, stored);
     }
   }
+  for (const each of negative) writeOffset(writer, each.topicId, each.partition, each);
   if (owner !== "") {
     writeOffset(writer, OWNER_TOPIC_ID, 0, {
       offset: 0,

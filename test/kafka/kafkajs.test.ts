@@ -156,3 +156,17 @@ function once(consumer: Consumer, event: ConsumerEvents["GROUP_JOIN"]): Promise<
     });
   });
 }
+
+test("a group that kafkajs resets to the earliest offset begins with the first record", async (t) => {
+  await using server = await startTestServer();
+  await server.client().topic("orders", { create: true }).produce({ value: "a" });
+  const admin = new Kafka({ brokers: [server.kafka], logLevel: logLevel.NOTHING }).admin();
+  t.after(() => admin.disconnect());
+  const groupId = "billing";
+  const offsetOf = async (resolveOffsets: boolean): Promise<string | undefined> => {
+    const [topic] = await admin.fetchOffsets({ groupId, topics: ["orders"], resolveOffsets });
+    return topic?.partitions[0]?.offset;
+  };
+  await admin.resetOffsets({ groupId, topic: "orders", earliest: true });
+  assert.deepEqual([await offsetOf(false), await offsetOf(true)], ["-2", "0"]);
+});

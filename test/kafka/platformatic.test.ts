@@ -1,7 +1,13 @@
 /** @platformatic/kafka produces and reads, through the port for Kafka's clients. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Consumer, Producer, stringDeserializers, stringSerializers } from "@platformatic/kafka";
+import {
+  Admin,
+  Consumer,
+  Producer,
+  stringDeserializers,
+  stringSerializers,
+} from "@platformatic/kafka";
 import { startTestServer } from "../../src/testing/index.ts";
 
 test("@platformatic/kafka produces, and a group goes on where it has stopped", async () => {
@@ -31,4 +37,15 @@ test("@platformatic/kafka produces, and a group goes on where it has stopped", a
   assert.deepEqual(await readTwo(), ["0 a", "1 b"]);
   assert.deepEqual(await readTwo(), ["2 c", "3 d"]);
   await producer.close();
+});
+
+test("@platformatic/kafka creates and deletes a topic", async (t) => {
+  await using server = await startTestServer();
+  const admin = new Admin({ clientId: "test", bootstrapBrokers: [server.kafka] });
+  t.after(() => admin.close());
+  const [created] = await admin.createTopics({ topics: ["orders"], partitions: 3, replicas: 1 });
+  const { topics } = await admin.metadata({ topics: ["orders"], forceUpdate: true });
+  assert.deepEqual([created?.partitions, created?.id], [3, topics.get("orders")?.id]);
+  await admin.deleteTopics({ topics: ["orders"] });
+  assert.equal((await server.client().topics().next()).done, true);
 });

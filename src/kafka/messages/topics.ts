@@ -6,7 +6,7 @@ const createTopics = {
   key: 19,
   name: "CreateTopics",
   min: 2,
-  max: 5,
+  max: 7,
   flexibleFrom: 5,
   request: {
     topics: {
@@ -33,6 +33,7 @@ const createTopics = {
     topics: {
       array: {
         name: "string",
+        topicId: { type: "uuid", since: 7, default: "00000000-0000-0000-0000-000000000000" },
         errorCode: "int16",
         errorMessage: { type: "string", nullableSince: 0, default: null },
         topicConfigErrorCode: { type: "int16", since: 5, tag: 0 },
@@ -59,12 +60,31 @@ const deleteTopics = {
   key: 20,
   name: "DeleteTopics",
   min: 1,
-  max: 4,
+  max: 6,
   flexibleFrom: 4,
-  request: { topicNames: { array: "string" }, timeoutMs: "int32" },
+  request: {
+    /** Each has a name or an id. */
+    topics: {
+      array: {
+        name: { type: "string", nullableSince: 6, default: null },
+        topicId: { type: "uuid", default: "00000000-0000-0000-0000-000000000000" },
+      },
+      since: 6,
+      default: [],
+    },
+    topicNames: { array: "string", until: 5, default: [] },
+    timeoutMs: "int32",
+  },
   response: {
     throttleTimeMs: { type: "int32", default: 0 },
-    responses: { array: { name: "string", errorCode: "int16" } },
+    responses: {
+      array: {
+        name: { type: "string", nullableSince: 6 },
+        topicId: { type: "uuid", since: 6 },
+        errorCode: "int16",
+        errorMessage: { type: "string", since: 5, nullableSince: 5, default: null },
+      },
+    },
   },
 } as const;
 

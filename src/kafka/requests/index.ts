@@ -41,6 +41,7 @@ import type { WireReader, WireWriter } from "../wire.ts";
 import * as sizes from "./answer-sizes.ts";
 import * as cluster from "./cluster.ts";
 import * as configs from "./configs.ts";
+import { deleteTopics } from "./delete-topics.ts";
 import { fetch } from "./fetch.ts";
 import * as groups from "./groups.ts";
 import { metadata } from "./metadata.ts";
@@ -166,7 +167,7 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(LIST_GROUPS, groups.listGroups, { answerBytes: sizes.listGroups }),
     handler(DELETE_GROUPS, groups.deleteGroups),
     handler(CREATE_TOPICS, topics.createTopics, { answerBytes: sizes.createTopics }),
-    handler(DELETE_TOPICS, topics.deleteTopics),
+    handler(DELETE_TOPICS, deleteTopics),
     handler(CREATE_PARTITIONS, topics.createPartitions),
     handler(DELETE_RECORDS, topics.deleteRecords),
     handler(DESCRIBE_CONFIGS, configs.describeConfigs, { answerBytes: sizes.describeConfigs }),

@@ -2,21 +2,15 @@ import {
   checkPartitionCount,
   checkTopicName,
   GROUPS_TOPIC,
-  isTopicName,
   ProglogError,
   unknownTopic,
 } from "../../base/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
-import type {
-  CREATE_PARTITIONS,
-  CREATE_TOPICS,
-  DELETE_RECORDS,
-  DELETE_TOPICS,
-} from "../messages/index.ts";
+import type { CREATE_PARTITIONS, CREATE_TOPICS, DELETE_RECORDS } from "../messages/index.ts";
 import { ShownSettings, topicConfigs } from "./configs.ts";
-import { answerPartitions, topicNamed } from "./elements.ts";
+import { answerEach, answerPartitions, topicNamed } from "./elements.ts";
 import {
   attemptEach,
   checkAs,
@@ -62,9 +56,16 @@ export async function createTopics(
       ? { ...counts, configs: null, topicConfigErrorCode: KAFKA_ERROR.policyViolation }
       : { ...counts, configs: shown.add(topicConfigs(settings, voters.length)) };
   });
+  if (validateOnly) return { topics: created };
   // The client may ask this server for the topics next.
-  if (!validateOnly) await call.log.readBarrier(call.ending).catch(() => undefined);
-  return { topics: created };
+  await call.log.readBarrier(call.ending).catch(() => undefined);
+  return {
+    topics: await answerEach(created, (topic) =>
+      topic.errorCode === KAFKA_ERROR.none
+        ? { ...topic, topicId: call.topicId(topic.name) }
+        : topic,
+    ),
+  };
 }
 
 /** The number of partitions. Throws unless the request states it and the replicas in one valid way. */
@@ -95,21 +96,6 @@ function checkReplicationFactor(factor: number, votersCount: number): void {
     KAFKA_ERROR.invalidReplicationFactor,
     `the replication factor must be from 1 to ${votersCount}, the number of servers that vote, not ${factor}`,
   );
-}
-
-export async function deleteTopics(
-  { topicNames }: RequestOf<typeof DELETE_TOPICS>,
-  call: KafkaCall,
-): Promise<ResponseOf<typeof DELETE_TOPICS>> {
-  const topics = topicNames.map((name) => ({ name }));
-  const responses = await attemptEach(call, topics, async ({ name }) => {
-    checkMayChange(call, name);
-    if (!isTopicName(name)) throw unknownTopic(name);
-    await call.services.control.ask("DeleteTopic", { name });
-    return {};
-  });
-  await call.log.readBarrier(call.ending).catch(() => undefined);
-  return { responses };
 }
 
 export async function createPartitions(

@@ -125,7 +125,11 @@ export async function askToChangeTopics(interview: Interview): Promise<void> {
   await shorten("of an unknown partition", deletion("shortened", 0, 7));
   await shorten("up to the end", deletion("shortened", -1));
 
-  const remove = (...topicNames: string[]): object => ({ topicNames, timeoutMs: 10_000 });
+  const remove = (...topicNames: string[]): object => ({
+    topicNames,
+    topics: topicNames.map((name) => ({ name })),
+    timeoutMs: 10_000,
+  });
   await interview.askInAll("DeleteTopics that do not exist", DELETE_TOPICS, remove("unknown"));
   const askToRemove = (title: string, ...names: string[]) =>
     interview.ask(`DeleteTopics ${title}`, DELETE_TOPICS, 4, remove(...names));

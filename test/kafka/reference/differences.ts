@@ -149,24 +149,6 @@ const RECORDS: readonly Reason[] = [
   },
 ];
 
-const NO_COMMIT = { metadata: ["text", ""] } as const;
-const COMMITTED = {
-  ...{ partitionIndex: 0, committedOffset: 5, committedLeaderEpoch: -1 },
-  ...{ metadata: "text", errorCode: 0 },
-};
-const DELETED = { ...COMMITTED, partitionIndex: 1, committedOffset: -1 };
-
-const GROUPS: readonly Reason[] = [
-  {
-    reason: "A commit of offset -1 deletes the earlier one, with its text.",
-    differences: {
-      ...each(versions("OffsetFetch", 1, 8), NO_COMMIT),
-      ...each(["OffsetFetch after the last member", "OffsetFetch after OffsetDelete"], NO_COMMIT),
-      "OffsetFetch of all topics": { partitions: [[COMMITTED, DELETED], [COMMITTED]] },
-    },
-  },
-];
-
 const TOPICS: readonly Reason[] = [
   {
     reason: "Names of metrics do not contain names of topics, so . and _ are different characters.",
@@ -183,4 +165,4 @@ const TOPICS: readonly Reason[] = [
   },
 ];
 
-export const REASONS: readonly Reason[] = [...CONNECTIONS, ...RECORDS, ...GROUPS, ...TOPICS];
+export const REASONS: readonly Reason[] = [...CONNECTIONS, ...RECORDS, ...TOPICS];
