@@ -1,6 +1,6 @@
 /** The samples of one pattern. Lines that deny must cover all of them to deny the whole pattern. */
 const SAMPLES_MAX = 8;
-const LETTERS = [..."x5Xm0z9aQ_-."];
+const LETTERS = ["x", "5", "X", "m", "0", "z", "9", "a", "Q", "_", "-", "."];
 
 /**
  * Some names that a regular expression or a glob pattern probably matches. They take its alternatives
