@@ -150,6 +150,19 @@ describe("shares of the table of groups", () => {
     assert.deepEqual([lab.table.owner("live"), lab.table.owner("-0")], ["bob", "bob"]);
   });
 
+  test("a table that changes between the steps of its encoding is encoded as it is at the end", () => {
+    const lab = new Lab();
+    fill(lab, "alice");
+    let steps = 0;
+    for (const encoding = lab.table.prepareEncoding(); encoding.next().done !== true;) {
+      commit(lab, "alice", "alice-0", 1, String(++steps));
+    }
+    const table = new GroupTable();
+    table.restore(lab.table.encode());
+    assert.ok(steps > 5);
+    assert.equal(table.offset("alice-0", { topicId: 7, partition: 0 })?.metadata, String(steps));
+  });
+
   test("the owner is in the encoded table, and is no offset", () => {
     const lab = new Lab();
     commit(lab, "bob", "g", 1);

@@ -44,7 +44,7 @@ const HEAD_BYTES = 8;
 const ROW_HEAD_BYTES = 8;
 /** Without the text. */
 const OFFSET_BYTES = 32;
-/** The bytes that are read in one step: about 10 ms. */
+/** The bytes that are read or encoded in one step: up to 20 ms. */
 const STEP_BYTES = 256 * 1024;
 
 const NO_TOPICS: readonly number[] = [];
@@ -233,6 +233,17 @@ export class GroupTable {
       writer.raw(row.encoded);
     }
     return writer.finish();
+  }
+
+  /** Does most of the work of the next `encode` in steps, between which the table may change. */
+  *prepareEncoding(): Generator<void, void> {
+    let bytes = 0;
+    for (const row of [...this.#rows.values()]) {
+      if (row.encoded === undefined) bytes += (row.encoded = encodeRow(row)).length;
+      if (bytes < STEP_BYTES) continue;
+      bytes = 0;
+      yield;
+    }
   }
 
   /**

@@ -32,6 +32,8 @@ interface PlacedEntry extends AppliedEntry {
 interface Stored {
   readonly entries: readonly PlacedEntry[];
   /** The encoded table, if there is one. It has all entries before `entries`. */
+  /** Aborted when another server may coordinate. */
+  readonly #over: AbortSignal;
   readonly table: Uint8Array | undefined;
   readonly next: number;
 }
@@ -58,13 +60,14 @@ export class GroupLog {
   /** After a failed append, later ones are refused, and nothing is sent again by itself. */
   #stream: AppendStream = {};
 
-  private constructor(options: GroupLogOptions) {
+  private constructor(options: GroupLogOptions, over: AbortSignal) {
     this.#options = options;
+    this.#over = over;
   }
 
   /** Reads everything that earlier coordinators have committed. */
   static async open(options: GroupLogOptions, signal: AbortSignal): Promise<GroupLog> {
-    const groups = new GroupLog(options);
+    const groups = new GroupLog(options, signal);
     const { entries, table, next } = await readStored(options.log, signal);
     for (const step of groups.table.restoreInSteps(table ?? new Uint8Array())) await nextTurn(step);
     for (const [at, entry] of entries.entries()) {
@@ -100,6 +103,9 @@ export class GroupLog {
   async writeTable(): Promise<void> {
     this.#bytesSinceTable = 0;
     this.forgetDeletedTopics();
+    // Encoding a full table in one turn takes longer than an election timeout.
+    for (const step of this.table.prepareEncoding()) await nextTurn(step);
+    this.#over.throwIfAborted();
     const from = this.#applied;
     const encoded = this.table.encode();
     const count = Math.ceil(encoded.length / limits.groupEntryBytesMax);
