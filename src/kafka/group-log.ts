@@ -32,8 +32,6 @@ interface PlacedEntry extends AppliedEntry {
 interface Stored {
   readonly entries: readonly PlacedEntry[];
   /** The encoded table, if there is one. It has all entries before `entries`. */
-  /** Aborted when another server may coordinate. */
-  readonly #over: AbortSignal;
   readonly table: Uint8Array | undefined;
   readonly next: number;
 }
@@ -49,6 +47,8 @@ interface Stored {
  */
 export class GroupLog {
   readonly #options: GroupLogOptions;
+  /** Aborted when another server may coordinate. */
+  readonly #over: AbortSignal;
   readonly table: GroupTable = new GroupTable();
   /** The offset of the next record. */
   #next = 0;
