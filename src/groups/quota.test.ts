@@ -155,12 +155,15 @@ describe("shares of the table of groups", () => {
     fill(lab, "alice");
     let steps = 0;
     for (const encoding = lab.table.prepareEncoding(); encoding.next().done !== true;) {
-      commit(lab, "alice", "alice-0", 1, String(++steps));
+      commit(lab, "alice", "alice-0", 1, String(++steps).padEnd(LONG.length));
     }
     const table = new GroupTable();
     table.restore(lab.table.encode());
     assert.ok(steps > 5);
-    assert.equal(table.offset("alice-0", { topicId: 7, partition: 0 })?.metadata, String(steps));
+    assert.equal(
+      table.offset("alice-0", { topicId: 7, partition: 0 })?.metadata.trim(),
+      String(steps),
+    );
   });
 
   test("the owner is in the encoded table, and is no offset", () => {
