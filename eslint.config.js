@@ -43,6 +43,21 @@ const BROWSER = {
   },
 };
 
+const JEST = {
+  // The command line does not run in Jest.
+  files: ["src/**/*.ts"],
+  ignores: ["**/*.test.ts", "**/*.system.ts", "src/*/testing/**", "src/cli/**"],
+  rules: {
+    "no-restricted-syntax": [
+      "error",
+      {
+        selector: "BinaryExpression[operator='instanceof'][right.name='Error']",
+        message: "Use isError(): under Jest, errors of Node's modules are no instances of Error.",
+      },
+    ],
+  },
+};
+
 export default tseslint.config(
   {
     ignores: [
@@ -51,6 +66,7 @@ export default tseslint.config(
       "bench/.data-*/**",
       "coverage/**",
       "src/api/gen/**",
+      "test/system/runners/**",
       "node_modules/**",
     ],
   },
@@ -98,6 +114,7 @@ export default tseslint.config(
   },
   { files: ["**/*.mjs", "**/*.js"], ...tseslint.configs.disableTypeChecked },
   { files: ["scripts/**", "bench/**", "src/cli/**"], rules: { "no-console": "off" } },
+  JEST,
   PURE,
   BROWSER,
 );

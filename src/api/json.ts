@@ -1,5 +1,5 @@
 import { isUtf8 } from "node:buffer";
-import { limits, ProglogError } from "../base/index.ts";
+import { isError, limits, ProglogError } from "../base/index.ts";
 
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;
@@ -35,7 +35,7 @@ export function parseChecked(bytes: Buffer, name: string): unknown {
   try {
     return JSON.parse(bytes.toString());
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = isError(cause) ? cause.message : String(cause);
     throw new ProglogError("INVALID_ARGUMENT", `${name} is not JSON: ${reason}`, { cause });
   }
 }

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { decodeError, encodeError, ProglogError } from "./errors.ts";
+import { runInNewContext } from "node:vm";
+import { decodeError, encodeError, isError, isShortage, ProglogError } from "./errors.ts";
 
 const bytes = (words: string): Uint8Array => new TextEncoder().encode(words);
 
@@ -15,4 +16,33 @@ test("errors between servers: unknown codes become INTERNAL, and invalid input n
     assert.equal(decodeError(bytes(words)).code, "INTERNAL", words);
   }
   assert.deepEqual(decodeError(bytes('{"details":{"a":1,"b":"2"}}')).details, { b: "2" });
+});
+
+test("errors of another realm are errors", () => {
+  const foreign: unknown = runInNewContext('Object.assign(new Error("full"), { code: "EMFILE" })');
+  assert.ok(isShortage(foreign));
+  assert.equal(ProglogError.from(foreign).message, "full");
+  for (const other of [undefined, null, "text", { message: "" }]) assert.ok(!isError(other));
+});
+
+test("instanceof accepts the errors of another copy of the class, and respects subclasses", async () => {
+  const url = new URL("errors.ts?copy", import.meta.url);
+  const copy = (await import(url.href)) as { ProglogError: typeof ProglogError };
+  assert.notEqual(copy.ProglogError, ProglogError);
+  class Special extends ProglogError {}
+  const values = [
+    new copy.ProglogError("CLOSED", ""),
+    new Special("CLOSED", ""),
+    new Error(),
+    null,
+  ];
+  assert.deepEqual(
+    values.map((value) => [value instanceof ProglogError, value instanceof Special]),
+    [
+      [true, false],
+      [true, true],
+      [false, false],
+      [false, false],
+    ],
+  );
 });

@@ -113,12 +113,36 @@ export interface ProglogErrorOptions {
   readonly notAppended?: boolean;
 }
 
+/**
+ * Like `instanceof Error`, but also for errors of another realm. Under Jest, those are all errors of
+ * Node's own modules.
+ */
+export function isError(value: unknown): value is Error {
+  if (Object.prototype.isPrototypeOf.call(Error.prototype, value as object)) return true;
+  const kind = Object.prototype.toString.call(value);
+  return kind === "[object Error]" || kind === "[object DOMException]";
+}
+
+/** Marks the instances of all copies of `ProglogError`, such as that of `proglog/browser`. */
+const BRAND = Symbol.for("proglog.ProglogError");
+
 /** The error class of this package: a code, a message and details. */
 export class ProglogError extends Error {
   override readonly name = "ProglogError";
   readonly code: ErrorCode;
   readonly details: ErrorDetails;
   readonly notAppended: boolean;
+
+  static {
+    Object.defineProperty(this.prototype, BRAND, { value: true });
+    Object.defineProperty(this, Symbol.hasInstance, {
+      value(this: unknown, value: unknown): boolean {
+        // Subclasses inherit this method.
+        if (this !== ProglogError) return Function.prototype[Symbol.hasInstance].call(this, value);
+        return typeof value === "object" && value !== null && BRAND in value;
+      },
+    });
+  }
 
   constructor(code: ErrorCode, message: string, options: ProglogErrorOptions = {}) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause });
@@ -135,7 +159,7 @@ export class ProglogError extends Error {
   /** Converts any caught value to a `ProglogError`. Unknown errors get the code `INTERNAL`. */
   static from(caught: unknown, code: ErrorCode = "INTERNAL"): ProglogError {
     if (caught instanceof ProglogError) return caught;
-    if (caught instanceof Error) {
+    if (isError(caught)) {
       const cancelled = caught.name === "AbortError" || caught.name === "TimeoutError";
       const known = caught.name === "TimeoutError" ? "DEADLINE_EXCEEDED" : "CANCELLED";
       return new ProglogError(cancelled ? known : code, caught.message, { cause: caught });
@@ -209,7 +233,7 @@ const SYNCS: readonly unknown[] = ["fsync", "fdatasync"];
 
 /** Whether a call failed because of a temporary lack of resources and can be repeated. */
 export function isShortage(error: unknown): boolean {
-  if (!(error instanceof Error) || !("code" in error)) return false;
+  if (!isError(error) || !("code" in error)) return false;
   return SHORTAGES.includes(error.code) && !("syscall" in error && SYNCS.includes(error.syscall));
 }
 

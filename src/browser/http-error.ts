@@ -1,4 +1,10 @@
-import { ERROR_CODES, type ErrorCode, type ErrorDetails, ProglogError } from "../base/index.ts";
+import {
+  ERROR_CODES,
+  type ErrorCode,
+  type ErrorDetails,
+  isError,
+  ProglogError,
+} from "../base/index.ts";
 
 /** The header of an error that occurred before the append was proposed. */
 const NOT_APPENDED = "proglog-not-appended";
@@ -58,7 +64,7 @@ export function errorOfFetch(
 
 /** Some implementations of `fetch` have the reason only in `cause`. */
 function reasonOf(caught: unknown): string {
-  if (!(caught instanceof Error)) return String(caught);
+  if (!isError(caught)) return String(caught);
   const { message, cause } = caught;
-  return cause instanceof Error && cause.message !== "" ? cause.message : message;
+  return isError(cause) && cause.message !== "" ? cause.message : message;
 }

@@ -1,4 +1,4 @@
-import { ProglogError } from "../base/index.ts";
+import { isError, ProglogError } from "../base/index.ts";
 
 /**
  * The error of a call that the caller's signal ended: `DEADLINE_EXCEEDED` after a timeout, else
@@ -7,7 +7,7 @@ import { ProglogError } from "../base/index.ts";
 export function abortError(signal: AbortSignal): ProglogError {
   const reason: unknown = signal.reason;
   if (reason instanceof ProglogError) return reason;
-  const timedOut = reason instanceof Error && reason.name === "TimeoutError";
+  const timedOut = isError(reason) && reason.name === "TimeoutError";
   const code = timedOut ? "DEADLINE_EXCEEDED" : "CANCELLED";
   const sentence = timedOut
     ? "the time limit of the given signal has passed"

@@ -1,5 +1,5 @@
 import { createGunzip, gunzipSync } from "node:zlib";
-import { claimedInflatedBytes, limits, ProglogError } from "../base/index.ts";
+import { claimedInflatedBytes, isError, limits, ProglogError } from "../base/index.ts";
 import { damaged, tooLarge, trailingBytes } from "./failures.ts";
 
 /** Smaller output buffers are not faster. */
@@ -44,7 +44,7 @@ export function gunzipInPool(
         take(piece);
       } catch (caught) {
         stream.destroy();
-        reject(caught instanceof Error ? caught : ProglogError.from(caught));
+        reject(isError(caught) ? caught : ProglogError.from(caught));
       }
     });
     stream.on("error", (cause) => reject(damaged("gzip", cause)));

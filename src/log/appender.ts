@@ -1,4 +1,4 @@
-import { assert, Deque, limits, ProglogError } from "../base/index.ts";
+import { assert, Deque, isError, limits, ProglogError } from "../base/index.ts";
 import type { Entry } from "../base/index.ts";
 import type { Control, SideState } from "./control.ts";
 import { controlAfter } from "./control.ts";
@@ -254,7 +254,7 @@ export class Appender {
    */
   fail(what: string, cause: unknown): ProglogError {
     if (this.#failure !== undefined) return this.#failure;
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = isError(cause) ? cause.message : String(cause);
     const error = new ProglogError("STORAGE_FAILED", `${what}: ${reason}`, { cause });
     this.#failure = error;
     this.#options.observer.log("error", "log.storage-failed", { what, reason });

@@ -1,4 +1,4 @@
-import { isShortage, ProglogError } from "../base/index.ts";
+import { isError, isShortage, ProglogError } from "../base/index.ts";
 
 /**
  * Waits for an fsync and turns its error into `STORAGE_FAILED`. A failed fsync cannot be retried:
@@ -8,14 +8,14 @@ export async function durably(sync: Promise<void>): Promise<void> {
   try {
     await sync;
   } catch (cause) {
-    const reason = cause instanceof Error ? cause.message : String(cause);
+    const reason = isError(cause) ? cause.message : String(cause);
     throw new ProglogError("STORAGE_FAILED", `fsync failed: ${reason}`, { cause });
   }
 }
 
 /** Whether this is an error of the operating system, not a bug. */
 export function isDiskError(error: unknown): boolean {
-  return error instanceof Error && "code" in error && "syscall" in error;
+  return isError(error) && "code" in error && "syscall" in error;
 }
 
 /**
@@ -35,7 +35,7 @@ export function isDiskFull(error: unknown): boolean {
 
 /** Whether the disk cannot read stored data (`EIO`). */
 export function isUnreadable(error: unknown): boolean {
-  return error instanceof Error && "code" in error && error.code === "EIO";
+  return isError(error) && "code" in error && error.code === "EIO";
 }
 
 /**
@@ -43,7 +43,7 @@ export function isUnreadable(error: unknown): boolean {
  * `DATA_LOSS`.
  */
 export function unreadable(cause: unknown): ProglogError {
-  const reason = cause instanceof Error ? cause.message : String(cause);
+  const reason = isError(cause) ? cause.message : String(cause);
   if (isShortage(cause)) {
     const message = `the log cannot be read at the moment: ${reason}`;
     return new ProglogError("UNAVAILABLE", message, { cause });

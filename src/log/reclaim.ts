@@ -1,4 +1,4 @@
-import { limits, ProglogError, TOPICS_LEVEL } from "../base/index.ts";
+import { isError, limits, ProglogError, TOPICS_LEVEL } from "../base/index.ts";
 import type { ReclaimStatus } from "../base/index.ts";
 import type { CommittedTopics } from "./committed-topics.ts";
 import type { Control } from "./control.ts";
@@ -366,7 +366,7 @@ export class Reclaim {
     if (code === "STORAGE_FAILED") onFailed(error as ProglogError);
     // The segment was changed or deleted meanwhile. The next round looks at it again.
     if (code === "STORAGE_FAILED" || code === "UNAVAILABLE") return;
-    const reason = error instanceof Error ? error.message : String(error);
+    const reason = isError(error) ? error.message : String(error);
     options.observer.log("warn", "log.rewrite-failed", { reason });
   }
 

@@ -1,4 +1,4 @@
-import { limits } from "../base/index.ts";
+import { isError, limits } from "../base/index.ts";
 import { durably } from "./disk-errors.ts";
 import type { ResolvedLogOptions } from "./options.ts";
 import { changedMeanwhile, rewriteFences } from "./repair.ts";
@@ -122,7 +122,7 @@ export class Scrub {
     } catch (error) {
       this.#at = undefined;
       if (this.#stop.signal.aborted) return;
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = isError(error) ? error.message : String(error);
       this.#options.observer.log("warn", "log.scrub-stopped", { reason });
     }
     this.#after(isRoundOver ? limits.scrubPauseMs : limits.scrubStepMs);

@@ -1,5 +1,5 @@
 import { randomBytes } from "node:crypto";
-import { limits, ProglogError } from "../base/index.ts";
+import { isError, limits, ProglogError } from "../base/index.ts";
 import { isDiskFull } from "./disk-errors.ts";
 import type { Disk, DiskFile } from "./disk.ts";
 import type { ResolvedLogOptions } from "./options.ts";
@@ -68,7 +68,7 @@ export class SpaceGuard {
     } catch (error) {
       // Accept appends; on a full disk, the write itself fails.
       this.#freeBytes = Number.POSITIVE_INFINITY;
-      const reason = error instanceof Error ? error.message : String(error);
+      const reason = isError(error) ? error.message : String(error);
       this.#options.observer.log("warn", "log.free-space-unknown", { reason });
     }
     this.#options.observer.gauge("log_free_bytes", this.#freeBytes);

@@ -1,7 +1,7 @@
 import type { handleUnaryCall, sendUnaryData, ServerUnaryCall } from "@grpc/grpc-js";
 import { GRPC_STATUS, toServiceError, WIRE_STATUS } from "../api/index.ts";
 import type { ServiceStatus } from "../api/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { isError, ProglogError } from "../base/index.ts";
 import type { AppendOrigin, Observer } from "../base/index.ts";
 import type { CommitLog } from "./commit-log.ts";
 import { failureOf } from "./failures.ts";
@@ -20,7 +20,7 @@ export function statusWith(observer: Observer): StatusOf {
     const failure = failureOf(caught);
     if (WIRE_STATUS[failure.code].grpc === GRPC_STATUS.INTERNAL) {
       const { cause, code, message } = failure;
-      const stack = cause instanceof Error ? cause.stack : undefined;
+      const stack = isError(cause) ? cause.stack : undefined;
       observer.log("error", "grpc.request-failed", {
         method: call.getPath(),
         code,

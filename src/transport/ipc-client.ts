@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
-import { limits, ProglogError } from "../base/index.ts";
+import { isError, limits, ProglogError } from "../base/index.ts";
 import { formatIp } from "./address.ts";
 import { encodeValue, Fields, MsgpackReader, textOf } from "./gossip-msgpack.ts";
 import type { Encodable, Value } from "./gossip-msgpack.ts";
@@ -40,7 +40,7 @@ export class IpcClient implements AsyncDisposable {
     try {
       await once(socket, "connect");
     } catch (cause) {
-      const reason = cause instanceof Error ? cause.message : String(cause);
+      const reason = isError(cause) ? cause.message : String(cause);
       throw new ProglogError("UNAVAILABLE", `no agent answers at ${host}:${port}: ${reason}`, {
         cause,
       });

@@ -1,5 +1,5 @@
 import type { Duplex } from "node:stream";
-import { below, limits } from "../base/index.ts";
+import { below, isError, limits } from "../base/index.ts";
 import type { Clock, Observer, Random } from "../base/index.ts";
 import type { PeerComplaints } from "./peer-complaints.ts";
 import type { Frame } from "./peer-frame.ts";
@@ -228,7 +228,7 @@ export class PeerLane {
 
 /** If all addresses of a host have failed, the error has a code but no message. */
 function reasonOf(error: unknown): string {
-  if (!(error instanceof Error)) return String(error);
+  if (!isError(error)) return String(error);
   return error.message === ""
     ? ((error as NodeJS.ErrnoException).code ?? error.name)
     : error.message;
