@@ -12,6 +12,7 @@ import { completeConfig } from "./config.ts";
 import { openDataLog } from "./data-log.ts";
 import { warnOfFormerDataDir } from "./default-data-dir.ts";
 import { Doors, HealthDoor } from "./doors.ts";
+import type { KafkaListener } from "./doors.ts";
 import { openClusterLog } from "./forwarding.ts";
 import { AgentGossip, hadOthers } from "./gossip.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
@@ -37,6 +38,11 @@ export interface AgentOptions extends ObservationOptions {
   readonly timing?: Partial<ReplicaTiming> | undefined;
   /** Timing of gossip, which should be the same on all servers of a cluster. Default: `PROFILES.lan`. */
   readonly gossipProfile?: Profile | undefined;
+  /**
+   * Gives the port for Kafka's clients another host than that of `bindAddr`. Beyond loopback and without TLS, every
+   * client that reaches the port can read and write everything.
+   */
+  readonly kafkaListener?: KafkaListener | undefined;
   /** Cancels the start, and stops the parts that have started. Has no effect after the start. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -185,6 +191,7 @@ async function start(config: AgentConfig, options: AgentOptions, parts: Parts): 
     peers: cluster.links.protocol,
     externalOf: (name) => cluster.externalOf(name),
     kafkaOf: (name) => cluster.kafkaOf(name),
+    kafkaListener: options.kafkaListener,
     onLeaderChange: (listener) => replica.onChange(listener),
     observer,
     readiness: () => status.readiness,

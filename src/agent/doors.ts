@@ -23,6 +23,14 @@ import { explainTakenAddress } from "./settings.ts";
 import type { AgentConfig, SettingName } from "./settings.ts";
 import { isLoopback, parseAddress } from "./values.ts";
 
+/** The hosts of the port for Kafka's clients. */
+export interface KafkaListener {
+  /** The address to listen on. */
+  readonly host: string;
+  /** The name or address that clients connect to. */
+  readonly advertisedHost: string;
+}
+
 interface DoorsOptions extends Pick<HttpGatewayOptions, "readiness" | "metrics"> {
   readonly tails: Tails;
   /** The name of this server. */
@@ -37,6 +45,7 @@ interface DoorsOptions extends Pick<HttpGatewayOptions, "readiness" | "metrics">
   readonly externalOf: OuterDoor["addressOf"];
   /** The same for Kafka's clients; undefined if that server has no port for them. */
   readonly kafkaOf: (name: string) => string | undefined;
+  readonly kafkaListener?: KafkaListener | undefined;
   /** Calls back when the leader may have changed. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   /** The protocol between servers, on the same port as gRPC. */
@@ -54,6 +63,7 @@ export class Doors {
   readonly #config: AgentConfig;
   readonly #observer: Observer;
   readonly #host: string;
+  readonly #kafkaListener: KafkaListener | undefined;
   readonly #grpc: GrpcServer;
   readonly #gateway: HttpGateway;
   readonly #kafka: KafkaServer;
@@ -75,6 +85,7 @@ export class Doors {
     this.#config = config;
     this.#observer = options.observer;
     this.#host = parseAddress(config.bindAddr)?.host ?? "";
+    this.#kafkaListener = options.kafkaListener;
     this.#security = options.security;
     this.#peers = options.peers;
     const { tails, name, observer, calls, control } = options;
@@ -137,6 +148,7 @@ export class Doors {
     const { advertiseKafkaAddr, advertiseRpcAddr } = this.#config;
     const own = parseAddress(this.#kafkaAddress ?? "");
     if (own === undefined || advertiseKafkaAddr !== "") return own && advertiseKafkaAddr;
+    if (this.#kafkaListener !== undefined) return this.#kafkaAddress;
     return formatAddress(parseAddress(advertiseRpcAddr)?.host ?? own.host, own.port);
   }
 
@@ -191,7 +203,10 @@ export class Doors {
       this.#observer.log("warn", "kafka.port-taken", { reason });
       return;
     }
-    this.#kafkaAddress = this.#addressOf(this.#kafkaMux.address);
+    this.#kafkaAddress = this.#addressOf(
+      this.#kafkaMux.address,
+      this.#kafkaListener?.advertisedHost,
+    );
   }
 
   #kafkaOf(
@@ -235,7 +250,8 @@ export class Doors {
     protocols: readonly Protocol[],
   ): Promise<Mux> {
     const tls = setting === "kafkaPort" ? this.#security.kafkaTls : this.#security.tls;
-    const at = { host: this.#host, port: given === "auto" ? 0 : given };
+    const own = setting === "kafkaPort" ? this.#kafkaListener : undefined;
+    const at = { host: own?.host ?? this.#host, port: given === "auto" ? 0 : given };
     return explainTakenAddress(
       setting,
       Mux.listen({ ...at, protocols, observer: this.#observer, tls }),
@@ -248,9 +264,9 @@ export class Doors {
     for (const port of this.#ports) port.renew(context);
   }
 
-  #addressOf({ port }: AddressInfo): string {
-    const isEverywhere = this.#host === "0.0.0.0" || this.#host === "::";
-    return formatAddress(isEverywhere ? hostname() : this.#host, port);
+  #addressOf({ port }: AddressInfo, host = this.#host): string {
+    const isEverywhere = host === "0.0.0.0" || host === "::";
+    return formatAddress(isEverywhere ? hostname() : host, port);
   }
 }
 

@@ -36,6 +36,7 @@ export {
   openDataLog,
   startReplica,
 } from "./data-log.ts";
+export type { KafkaListener } from "./doors.ts";
 export { type AgentConfig, keyOf, type Setting, type SettingName, SETTINGS } from "./settings.ts";
 export { type RecoveredLog, recoverDataLog } from "./recover.ts";
 export type { Readiness } from "./status.ts";

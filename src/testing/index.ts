@@ -17,9 +17,15 @@
  *
  * - Nothing is mocked: the server behaves like a cluster of one.
  * - After `close` no connection is open and no file remains.
+ * - In the package, fake timers of a test runner do not affect the server (`real-timers.ts`).
  * - Any number of servers can run at once.
  *
  * Data is not fsynced unless `settings` say so. To simulate a restart, close the server and start
  * another one with the same `dataDir`. TLS and access lists are set like those of an agent.
  */
-export { startTestServer, type TestServer, type TestServerOptions } from "./test-server.ts";
+export {
+  startTestServer,
+  type TestServer,
+  type TestServerOptions,
+  type TestTopic,
+} from "./test-server.ts";

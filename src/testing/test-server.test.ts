@@ -3,7 +3,9 @@ import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
-import { startTestServer } from "./index.ts";
+import { Kafka, logLevel } from "kafkajs";
+import { startTestServer, type TestServerOptions } from "./index.ts";
+import { kafkaListenerOf } from "./kafka-listener.ts";
 
 const text = (value: Uint8Array | null): string => Buffer.from(value ?? []).toString();
 
@@ -45,6 +47,82 @@ describe("a server for tests", () => {
     } finally {
       rmSync(dataDir, { recursive: true });
     }
+  });
+
+  test("has the given topics, also those that its data directory had", async (t) => {
+    const dataDir = mkdtempSync(join(tmpdir(), "proglog-kept-"));
+    t.after(() => rmSync(dataDir, { recursive: true }));
+    for (const [offset, partitions] of [2, 2, 3].entries()) {
+      const settings = { "retention.ms": String(60_000 * partitions) };
+      const topics = ["plain", { name: "orders", partitions, settings }];
+      await using server = await startTestServer({ dataDir, topics });
+      const client = server.client();
+      const found: Record<string, unknown> = {};
+      for await (const each of client.topics()) {
+        if (each.name !== "default") found[each.name] = [each.partitions.length, each.settings];
+      }
+      assert.deepEqual(found, { plain: [1, {}], orders: [partitions, settings] });
+      assert.equal((await client.topic("plain").produce({ value: null })).offset, offset);
+    }
+  });
+
+  test("rejects invalid topics and hosts", async () => {
+    const rejects = (options: unknown, code: string): Promise<void> =>
+      assert.rejects(startTestServer(options as TestServerOptions), { code });
+    for (const topic of [
+      "a b",
+      "__proglog_groups",
+      null,
+      { topic: "a" },
+      { name: "a", partitions: 0 },
+      { name: "a", settings: { "retention.ms": 1 } },
+      { name: "a", settings: { "retention.ms": "soon" } },
+    ]) {
+      await rejects({ topics: [topic] }, "INVALID_ARGUMENT");
+    }
+    await rejects({ topics: "a" }, "INVALID_ARGUMENT");
+    await rejects({ topics: ["a"], settings: { bootstrap: false } }, "CONFIGURATION");
+    for (const host of ["", "a:1", "a b", true]) await rejects({ host }, "CONFIGURATION");
+  });
+
+  test("listens on the given Kafka port", async () => {
+    await using server = await startTestServer({ kafkaPort: 0 });
+    const kafkaPort = Number(server.kafka.split(":")[1]);
+    await assert.rejects(startTestServer({ kafkaPort }), { code: "ADDRESS_IN_USE" });
+  });
+
+  test("with a host, opens only the Kafka port there, and advertises it", async () => {
+    // Linux has all of 127.0.0.0/8, and other systems only one address of it.
+    const host = process.platform === "linux" ? "127.0.0.2" : "localhost";
+    await using server = await startTestServer({ host });
+    const admin = new Kafka({ brokers: [server.kafka], logLevel: logLevel.NOTHING }).admin();
+    await admin.connect();
+    const { brokers } = await admin.describeCluster().finally(() => admin.disconnect());
+    assert.deepEqual(
+      brokers.map((broker) => [broker.host, `${broker.host}:${broker.port}`]),
+      [[host, server.kafka]],
+    );
+    for (const address of [server.address, server.agent.httpAddress, server.agent.gossipAddress]) {
+      assert.match(address ?? "", /^127\.0\.0\.1:/);
+    }
+  });
+
+  test("a host for containers is advertised by an address or name that they can reach", () => {
+    const of = (address: string, internal = false) => [
+      { address, internal, family: "IPv4" as const, netmask: "", mac: "", cidr: null },
+    ];
+    const lo = of("127.0.0.1", true);
+    const interfaces = { lo, usb: of("169.254.1.1"), eth: of("192.0.2.7") };
+    for (const [given, host, advertisedHost] of [
+      ["0.0.0.0", "0.0.0.0", "192.0.2.7"],
+      ["::", "::", "192.0.2.7"],
+      ["192.0.2.9", "192.0.2.9", "192.0.2.9"],
+      ["localhost", "localhost", "localhost"],
+      ["host.docker.internal", "0.0.0.0", "host.docker.internal"],
+    ] as const) {
+      assert.deepEqual(kafkaListenerOf(given, interfaces), { host, advertisedHost });
+    }
+    assert.throws(() => kafkaListenerOf("0.0.0.0", { lo }), { code: "CONFIGURATION" });
   });
 
   test("a rejected start leaves nothing behind", async () => {

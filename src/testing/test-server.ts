@@ -2,9 +2,24 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Agent, type AgentConfig, startAgent } from "../agent/index.ts";
+import { ProglogError } from "../base/index.ts";
 import { type Client, connect, type ConnectOptions } from "../client/index.ts";
+import { kafkaListenerOf } from "./kafka-listener.ts";
+import { checkTopics, createTopics, type TestTopic } from "./topics.ts";
+
+export type { TestTopic };
 
 export interface TestServerOptions {
+  /** Topics that exist at the start. A name alone means one partition and no settings. */
+  readonly topics?: readonly (string | TestTopic)[] | undefined;
+  /** The port for Kafka's clients. Default: a free one. */
+  readonly kafkaPort?: number | undefined;
+  /**
+   * Opens the port for Kafka's clients, and no other, beyond loopback, for clients in containers.
+   * `"0.0.0.0"` listens on all interfaces and advertises an address of this machine. A name is
+   * advertised, with the same listening. Another IP address is used for both.
+   */
+  readonly host?: string | undefined;
   /** Settings of the agent (see `proglog/agent`), which replace the defaults for tests. */
   readonly settings?: Partial<AgentConfig> | undefined;
   /** A data directory that is not deleted at the end, for tests of restarts. */
@@ -26,30 +41,43 @@ export interface TestServer extends AsyncDisposable {
 }
 
 /**
- * Resolves when the server is ready. Rejects with the errors of `startAgent`, and then leaves
- * nothing behind.
+ * Resolves when the server is ready. Rejects with the errors of `startAgent`, or with
+ * `INVALID_ARGUMENT` for a topic, and then leaves nothing behind.
  */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
-  const { settings, dataDir } = options;
+  const { settings, dataDir, kafkaPort, host } = options;
+  const topics = checkTopics(options.topics ?? []);
+  if (topics.length > 0 && settings?.bootstrap === false) {
+    throw new ProglogError(
+      "CONFIGURATION",
+      '"topics" needs a server that creates its own cluster: remove "bootstrap" from the settings',
+    );
+  }
+  const kafkaListener = host === undefined ? undefined : kafkaListenerOf(host);
   const directory = dataDir ?? (await mkdtemp(join(tmpdir(), "proglog-test-")));
   const removeData = async (): Promise<void> => {
     if (dataDir === undefined) await rm(directory, { recursive: true, force: true });
   };
+  let agent: Agent | undefined;
   try {
-    const agent = await startAgent({
+    const config: Partial<AgentConfig> = {
       dataDir: directory,
       bindAddr: "127.0.0.1:0",
       rpcPort: 0,
       httpPort: "auto",
-      kafkaPort: "auto",
+      // To the agent 0 means no port, and to `listen` a free one.
+      kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
       kafkaCreateTopics: true,
       kafkaGroupDelay: 0,
       bootstrap: true,
       fsync: "relaxed",
       ...settings,
-    });
+    };
+    agent = await startAgent(config, { kafkaListener });
+    await createTopics(agent, topics);
     return new RunningServer(agent, removeData);
   } catch (error) {
+    await agent?.close().catch(() => undefined);
     await removeData();
     throw error;
   }
