@@ -29,6 +29,7 @@ const installStamp = path.join(modules, ".setup-stamp");
 const dist = path.join(root, "dist");
 const main = path.join(dist, "cli", "main.js");
 const compiler = path.join(modules, "typescript", "bin", "tsc");
+const bundler = path.join(root, "scripts", "bundle.mjs");
 const buildStamp = ".build-stamp";
 const lockDirectory = path.join(root, ".setup-lock");
 
@@ -146,7 +147,7 @@ function buildWanted() {
   for (const name of ["package-lock.json", "tsconfig.json", "tsconfig.build.json"]) {
     parts.push(fs.readFileSync(path.join(root, name)));
   }
-  return hash(parts);
+  return hash([...parts, fs.readFileSync(bundler)]);
 }
 
 function isBuilt(wanted) {
@@ -154,7 +155,7 @@ function isBuilt(wanted) {
 }
 
 /**
- * Compiles into dist.next/ and then renames it to dist/. This removes the output of deleted
+ * Compiles and bundles into dist.next/ and then renames it to dist/. This removes the output of deleted
  * sources, and dist/ is never incomplete. Types are not checked, which halves the time;
  * `npm run types` checks them.
  */
@@ -165,7 +166,9 @@ async function build(wanted) {
   for (const directory of [next, old]) fs.rmSync(directory, { recursive: true, force: true });
   const project = path.join(root, "tsconfig.build.json");
   const args = [compiler, "-p", project, "--noCheck", "--outDir", next];
-  const { code, output } = await run(process.execPath, args);
+  const compiled = await run(process.execPath, args);
+  const { code, output } =
+    compiled.code === 0 ? await run(process.execPath, [bundler, next]) : compiled;
   if (code !== 0) {
     fs.rmSync(next, { recursive: true, force: true });
     process.stderr.write(output);

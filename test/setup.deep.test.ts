@@ -64,6 +64,7 @@ function makeCheckout(t: TestContext, options: { installed: boolean }): Checkout
   write("tsconfig.json", "{}");
   write("tsconfig.build.json", "{}");
   write("src/main.ts", "console.log(1);\n");
+  write("scripts/bundle.mjs", "");
   for (const name of ["scripts/setup.mjs", "scripts/start.mjs", "proglog.cmd"]) {
     write(name, fs.readFileSync(path.join(root, name), "utf8"));
   }

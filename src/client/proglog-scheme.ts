@@ -1,6 +1,7 @@
 import { experimental, status } from "@grpc/grpc-js";
 import { formatHostPort, type HostPort, parseSeeds, SCHEME } from "./addresses.ts";
 import { BALANCER_NAME, ClusterBalancer } from "./balancer.ts";
+import { installedRegistries } from "./installed-grpc.ts";
 import { ROUTE_KEY, routeOf } from "./route.ts";
 
 type Target = ConstructorParameters<ResolverConstructor>[0];
@@ -85,6 +86,8 @@ let isRegistered = false;
 export function registerScheme(): void {
   if (isRegistered) return;
   isRegistered = true;
-  experimental.registerLoadBalancerType(BALANCER_NAME, ClusterBalancer, ClusterConfig);
-  experimental.registerResolver(SCHEME, ClusterResolver);
+  for (const registries of new Set([experimental, installedRegistries])) {
+    registries.registerLoadBalancerType(BALANCER_NAME, ClusterBalancer, ClusterConfig);
+    registries.registerResolver(SCHEME, ClusterResolver);
+  }
 }

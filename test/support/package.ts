@@ -86,13 +86,33 @@ console.log("used");
 `;
 
 const REQUIRE_ENTRIES = `
-for (const entry of ["", "/agent", "/browser", "/log", "/testing"]) require("proglog" + entry);
+const assert = require("node:assert/strict");
+for (const entry of ["", "/agent", "/log", "/testing"]) {
+  const required = { ...require("proglog" + entry) };
+  import("proglog" + entry).then((imported) => assert.deepEqual({ ...imported }, required));
+}
+const { ProglogError, registerScheme } = require("proglog");
+assert.equal(ProglogError.name, "ProglogError");
+assert.ok(new (require("proglog/browser").ProglogError)("CLOSED", "") instanceof ProglogError);
+
+// The application's grpc-js is another copy than that of the client.
+const grpc = require("@grpc/grpc-js");
+registerScheme();
+const stub = new grpc.Client("proglog://" + process.argv[1], grpc.credentials.createInsecure());
+stub.waitForReady(Date.now() + 60_000, (error) => {
+  assert.ifError(error);
+  stub.close();
+});
 `;
 
 /** Throws if an entry point cannot be loaded with `require`, or does not work after an import. */
 export function useEntries(folder: string, grpcAddress: string): string {
   const options = { cwd: folder };
-  runProgram(process.execPath, ["--eval", REQUIRE_ENTRIES], options);
+  runProgram(
+    process.execPath,
+    ["--no-experimental-require-module", "--eval", REQUIRE_ENTRIES, grpcAddress],
+    options,
+  );
   writeFileSync(join(folder, "use.mjs"), USE_ENTRIES);
   return runProgram(process.execPath, ["use.mjs", grpcAddress, join(folder, "embedded")], options);
 }
