@@ -19,7 +19,7 @@ export interface GroupSummary {
   readonly state: string;
   /** The number of members. */
   readonly members: number;
-  /** The sum over all partitions with a committed offset. */
+  /** The sum over all partitions with a committed offset or a member. */
   readonly lagRecords: number;
 }
 
@@ -44,7 +44,10 @@ export interface GroupPartition {
   readonly committed: number | null;
   /** One past the highest committed record of the partition. */
   readonly end: number;
-  /** `end` minus `committed`; null without a committed offset. */
+  /**
+   * The records from `committed` on that are not deleted; all of them without a committed offset, for
+   * which a server of release 0.2.0 answers null.
+   */
   readonly lagRecords: number | null;
   /** The id of the member that has the partition; null if none has it. */
   readonly member: string | null;

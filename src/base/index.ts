@@ -25,6 +25,7 @@ export * from "./observer.ts";
 export * from "./random.ts";
 export { endByError, readError, reading } from "./read-error.ts";
 export {
+  admitBatch,
   checkBatchChecksum,
   PiecewiseCheck,
   validateBatch,

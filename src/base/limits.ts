@@ -6,6 +6,7 @@ import { producerPartitionBytesMax } from "./limits-of-producers.ts";
 export * from "./limits-of-compression.ts";
 export * from "./limits-of-kafka.ts";
 export * from "./limits-of-producers.ts";
+export * from "./limits-of-times.ts";
 
 /**
  * All limits, with the unit at the end of the name, and their reasons. Every queue, buffer and

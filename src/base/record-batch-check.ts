@@ -4,6 +4,7 @@ import { ProglogError } from "./errors.ts";
 import { batchBytesMax, batchRecordsMax, recordBytesMax, recordHeadersMax } from "./limits.ts";
 import { RecordCursor } from "./record-batch-read.ts";
 import type { ReadBatchOptions } from "./record-batch-read.ts";
+import { correctNewestTime } from "./record-batch-time.ts";
 import {
   BATCH_ATTRIBUTES,
   BATCH_CRC_START,
@@ -29,6 +30,20 @@ export function validateBatch(bytes: Uint8Array, options: ReadBatchOptions = {})
   const cursor = new RecordCursor(options);
   cursor.open(bytes);
   while (cursor.next()) checkRecordAt(cursor);
+  return header;
+}
+
+/** Validates a batch without compression like `validateBatch`, and corrects its newest time. */
+export function admitBatch(bytes: Uint8Array): BatchHeader {
+  const header = validateBatchHeader(bytes);
+  const cursor = new RecordCursor();
+  cursor.open(bytes);
+  let newestMs = -Infinity;
+  while (cursor.next()) {
+    checkRecordAt(cursor);
+    if (cursor.timestampMs > newestMs) newestMs = cursor.timestampMs;
+  }
+  correctNewestTime(bytes, header, newestMs);
   return header;
 }
 

@@ -13,10 +13,14 @@ const TOPIC_ID = 7;
 
 /** A log whose topic `orders` has any number of partitions, which all end at 1,000. */
 const log = {
+  lowestOffset: 0,
   highWatermark: END,
   topicWithId: (id: number) =>
     id === TOPIC_ID
-      ? { name: "orders", partitions: new Proxy([], { get: () => ({ nextOffset: END }) }) }
+      ? {
+          name: "orders",
+          partitions: new Proxy([], { get: () => ({ lowestOffset: 0, nextOffset: END }) }),
+        }
       : undefined,
 } as unknown as ClusterCommitLog;
 

@@ -1,10 +1,9 @@
-import { setImmediate as nextTurn } from "node:timers/promises";
 import { limits, textPrefix } from "../base/index.ts";
 import type { Labels, Observer } from "../base/index.ts";
 import type { GroupTable } from "../groups/index.ts";
 import type { ClusterCommitLog } from "../server/index.ts";
 import { byText, Firsts } from "./group-admin-firsts.ts";
-import { progressOf } from "./group-admin-partitions.ts";
+import { ProgressReader } from "./group-admin-partitions.ts";
 
 export interface GroupLagOptions {
   readonly log: ClusterCommitLog;
@@ -16,7 +15,7 @@ export interface GroupLagOptions {
 interface Lag {
   readonly group: string;
   readonly topic: string;
-  lagRecords: number;
+  readonly lagRecords: number;
 }
 
 /**
@@ -49,24 +48,14 @@ export class GroupLagMetrics {
 
   async #largest(table: GroupTable): Promise<readonly Lag[]> {
     const largest = new Firsts<Lag>(limits.groupLagSeriesMax, byLag);
-    let seen = 0;
+    const progress = new ProgressReader(this.#options.log, table);
     for (const groupId of table.groupIds) {
       const group = textPrefix(groupId, limits.groupLabelCharsMax);
-      let sum: Lag | undefined;
-      for (const offset of table.offsets(groupId)) {
-        if (++seen % limits.kafkaElementsPerTurn === 0) await nextTurn();
-        const progress = progressOf(this.#options.log, offset);
-        if (progress === undefined) continue;
-        const { topic, lagRecords } = progress;
-        // The offsets of one topic follow each other.
-        if (sum?.topic === topic) {
-          sum.lagRecords += lagRecords;
-          continue;
-        }
-        if (sum !== undefined) largest.add(sum);
-        sum = { group, topic, lagRecords };
-      }
-      if (sum !== undefined) largest.add(sum);
+      const sums = new Map<string, number>();
+      await progress.forEach(groupId, ({ topic, lagRecords }) => {
+        sums.set(topic, (sums.get(topic) ?? 0) + lagRecords);
+      });
+      for (const [topic, lagRecords] of sums) largest.add({ group, topic, lagRecords });
     }
     return largest.take();
   }

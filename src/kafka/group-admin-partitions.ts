@@ -1,43 +1,96 @@
-/** The partitions of consumer groups: where they end, and which member has them. */
-import { DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
+/** The partitions of consumer groups: how far behind the group is, and which member has them. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { DEFAULT_TOPIC, limits, ProglogError } from "../base/index.ts";
 import type { TopicPartition } from "../base/index.ts";
 import { CONSUMER } from "../groups/index.ts";
-import type { GroupDescription, PartitionOffset } from "../groups/index.ts";
+import type { GroupPartition, GroupTable } from "../groups/index.ts";
 import type { ClusterCommitLog } from "../server/index.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
 import { WireReader } from "./wire.ts";
 
-/** A committed offset with the end of its partition. */
 export interface Progress extends TopicPartition {
-  readonly committed: number;
+  /** Null if the group has no position in the partition. */
+  readonly committed: number | null;
   readonly end: number;
+  /** The records from the position on that can still be read; all of them without a position. */
   readonly lagRecords: number;
+  /** The id of the member that got it in the last rebalance. */
+  readonly member: string | null;
 }
 
-/** Looks nothing up on the disk. Undefined if the topic is deleted. */
-export function progressOf(
-  log: ClusterCommitLog,
-  { topicId, partition, offset: committed }: PartitionOffset,
-): Progress | undefined {
-  const topic = topicId === DEFAULT_TOPIC_ID ? undefined : log.topicWithId(topicId);
-  const end =
-    topicId === DEFAULT_TOPIC_ID ? log.highWatermark : topic?.partitions[partition]?.nextOffset;
-  if (end === undefined) return undefined;
-  // A client can commit an offset that does not exist yet.
-  const lagRecords = Math.max(0, end - committed);
-  return { topic: topic?.name ?? DEFAULT_TOPIC, partition, committed, end, lagRecords };
+interface TopicOffsets {
+  readonly name: string;
+  readonly partitions: readonly { readonly lowestOffset: number; readonly nextOffset: number }[];
 }
 
-export interface Assigned extends TopicPartition {
-  /** The id of the member. */
-  readonly member: string;
+/** The position in a committed offset. Clients commit negative ones to start again by their own rule. */
+export function positionOf(stored: { readonly offset: number } | undefined): number | null {
+  return stored === undefined || stored.offset < 0 ? null : stored.offset;
 }
 
-/** The partitions that the members of a stable group have. */
-export function* assignedIn({ protocolType, members }: GroupDescription): Generator<Assigned> {
-  if (protocolType !== CONSUMER) return;
-  for (const { memberId: member, memberAssignment } of members) {
-    for (const at of partitionsIn(memberAssignment)) yield { ...at, member };
+/** Computes the progress of groups from memory. It lets others run, because there may be 100,000 partitions. */
+export class ProgressReader {
+  readonly #log: ClusterCommitLog;
+  readonly #table: GroupTable;
+  #steps = 0;
+
+  constructor(log: ClusterCommitLog, table: GroupTable) {
+    this.#log = log;
+    this.#table = table;
+  }
+
+  /** Visits each existing partition in which the group has a position or a member, once. */
+  async forEach(groupId: string, visit: (progress: Progress) => void): Promise<void> {
+    if (this.#isTurnOver()) await nextTurn();
+    const visited = new Set<string>();
+    const visitOnce = (place: GroupPartition, member: string | null): void => {
+      const key = `${place.topicId}/${place.partition}`;
+      const progress = visited.has(key) ? undefined : this.#progressOf(groupId, place, member);
+      if (progress === undefined) return;
+      visited.add(key);
+      visit(progress);
+    };
+    // The table keeps the assignments during a rebalance, so the lag does not drop meanwhile.
+    const isConsumer = this.#table.protocolType(groupId) === CONSUMER;
+    const members = isConsumer ? this.#table.group(groupId)?.members : undefined;
+    for (const { id, assignment } of members ?? []) {
+      for (const { topic, partition } of partitionsIn(assignment)) {
+        if (this.#isTurnOver()) await nextTurn();
+        const topicId = this.#idOf(topic);
+        if (topicId !== undefined) visitOnce({ topicId, partition }, id);
+      }
+    }
+    for (const offset of this.#table.offsets(groupId)) {
+      if (this.#isTurnOver()) await nextTurn();
+      if (positionOf(offset) !== null) visitOnce(offset, null);
+    }
+  }
+
+  #isTurnOver(): boolean {
+    return ++this.#steps % limits.kafkaElementsPerTurn === 0;
+  }
+
+  #idOf(topic: string): number | undefined {
+    if (topic === DEFAULT_TOPIC) return DEFAULT_TOPIC_ID;
+    return this.#log.partition({ topic, partition: 0 })?.topicEpoch;
+  }
+
+  /** Undefined if there is no such partition. */
+  #progressOf(groupId: string, place: GroupPartition, member: string | null): Progress | undefined {
+    const { topicId, partition } = place;
+    const topic = topicId === DEFAULT_TOPIC_ID ? this.#default : this.#log.topicWithId(topicId);
+    const offsets = topic?.partitions[partition];
+    if (topic === undefined || offsets === undefined) return undefined;
+    const { lowestOffset, nextOffset: end } = offsets;
+    const committed = positionOf(this.#table.offset(groupId, place));
+    // A client can commit an offset that does not exist yet.
+    const lagRecords = Math.max(0, end - Math.max(lowestOffset, committed ?? 0));
+    return { topic: topic.name, partition, committed, end, lagRecords, member };
+  }
+
+  get #default(): TopicOffsets {
+    const { lowestOffset, highWatermark: nextOffset } = this.#log;
+    return { name: DEFAULT_TOPIC, partitions: [{ lowestOffset, nextOffset }] };
   }
 }
 
@@ -45,9 +98,8 @@ export function* assignedIn({ protocolType, members }: GroupDescription): Genera
  * Reads an assignment of Kafka's consumers: version i16 · topics i32, then for each its name and its
  * partitions · bytes of the client. The members write it themselves, so it can be anything.
  */
-function partitionsIn(assignment: Uint8Array): TopicPartition[] {
-  const found: TopicPartition[] = [];
-  if (assignment.length === 0) return found;
+function* partitionsIn(assignment: Uint8Array): Generator<TopicPartition, void> {
+  if (assignment.length === 0) return;
   const { buffer, byteOffset, length } = assignment;
   const reader = new WireReader(Buffer.from(buffer, byteOffset, length));
   try {
@@ -55,11 +107,10 @@ function partitionsIn(assignment: Uint8Array): TopicPartition[] {
     for (let topics = reader.arrayLength(false, 6); topics > 0; topics--) {
       const topic = reader.string(false);
       for (let left = reader.arrayLength(false, 4); left > 0; left--) {
-        found.push({ topic, partition: reader.int32() });
+        yield { topic, partition: reader.int32() };
       }
     }
   } catch (error) {
     if (ProglogError.from(error).code !== "INVALID_ARGUMENT") throw error;
   }
-  return found;
 }

@@ -52,7 +52,7 @@ async function consume(server: TestServer, groupId: string) {
   return { consumer, received };
 }
 
-test("describe has the members, and the lag is the end minus the commit", async () => {
+test("describe has the members, and the lag counts the readable records that are not committed", async () => {
   await using server = await startTestServer();
   await using cluster = new ClusterClient(server.address);
   await withOrders(server, cluster);
@@ -71,12 +71,21 @@ test("describe has the members, and the lag is the end minus the commit", async 
   const owner = { topic: "orders", member: member?.id };
   assert.deepEqual(group.partitions, [
     { ...owner, partition: 0, committed: 1, end: 3, lagRecords: 2 },
-    { ...owner, partition: 1, committed: null, end: 1, lagRecords: null },
+    { ...owner, partition: 1, committed: null, end: 1, lagRecords: 1 },
   ]);
-  assert.equal(group.lagRecords, 2);
+  assert.equal(group.lagRecords, 3);
   const { groups, more } = await cluster.ask("ListGroups", { prefix: "", limit: 0 });
-  assert.deepEqual(groups, [{ name: "readers", state: "Stable", members: 1, lagRecords: 2 }]);
+  assert.deepEqual(groups, [{ name: "readers", state: "Stable", members: 1, lagRecords: 3 }]);
   assert.equal(more, false);
+
+  await cluster.ask("DeleteBefore", { log: "orders", partition: 0, offset: 2 });
+  assert.deepEqual((await cluster.ask("DescribeGroup", { group: "readers" })).partitions[0], {
+    ...owner,
+    partition: 0,
+    committed: 1,
+    end: 3,
+    lagRecords: 1,
+  });
   await consumer.disconnect();
 });
 

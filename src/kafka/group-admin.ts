@@ -6,19 +6,14 @@ import {
   unknownPartition,
   unknownTopic,
 } from "../base/index.ts";
-import type {
-  CommittedPartition,
-  GroupDescription,
-  GroupTable,
-  ListedGroup,
-} from "../groups/index.ts";
-import { offsetsSince } from "../server/index.ts";
+import type { CommittedPartition, GroupDescription, ListedGroup } from "../groups/index.ts";
+import { firstAtTime } from "../server/index.ts";
 import type { CallAccess, ClusterCommitLog, CommitLog, GroupControl } from "../server/index.ts";
 import type { GroupClient } from "./coordinator.ts";
 import type { GroupAccess, LoadedGroups } from "./group-admin-access.ts";
 import { errorOf, notCoordinating, unknownGroup } from "./group-admin-errors.ts";
 import { byText, Firsts } from "./group-admin-firsts.ts";
-import { assignedIn, progressOf } from "./group-admin-partitions.ts";
+import { positionOf, ProgressReader } from "./group-admin-partitions.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
 
 type Asked<Name extends keyof GroupControl> = Parameters<GroupControl[Name]>[0];
@@ -62,12 +57,15 @@ export class GroupAdmin implements GroupControl {
       }
       const found = first.take();
       const groups: Answered<"list">["groups"][number][] = [];
+      const progress = new ProgressReader(this.#log, table);
       let bytes = 0;
       for (const { groupId: name, groupState: state } of found.slice(0, count)) {
         bytes += ELEMENT_BYTES + Buffer.byteLength(name);
         if (bytes > limits.groupAnswerBytesMax && groups.length > 0) break;
         const members = coordinator.describe(name)?.members.length ?? 0;
-        groups.push({ name, state, members, lagRecords: await this.#lagOf(table, name) });
+        let lagRecords = 0;
+        await progress.forEach(name, (each) => (lagRecords += each.lagRecords));
+        groups.push({ name, state, members, lagRecords });
       }
       // The groups of a coordinator that was deposed meanwhile are incomplete.
       if (coordinator.table !== table) throw notCoordinating();
@@ -75,45 +73,23 @@ export class GroupAdmin implements GroupControl {
     });
   }
 
-  async #lagOf(table: GroupTable, name: string): Promise<number> {
-    let lagRecords = 0;
-    let seen = 0;
-    for (const offset of table.offsets(name)) {
-      if (++seen % limits.kafkaElementsPerTurn === 0) await nextTurn();
-      lagRecords += progressOf(this.#log, offset)?.lagRecords ?? 0;
-    }
-    return lagRecords;
-  }
-
   async describe(
     { group: name }: Asked<"describe">,
     access?: CallAccess,
   ): Promise<Answered<"describe">> {
     return this.#withGroup(name, access, async ({ table }, group) => {
-      const owned = new Map([...assignedIn(group)].map((each) => [keyOf(each), each]));
       const first = new Firsts<Partition>(
         limits.groupPartitionsShownMax,
         (a, b) => byText(a.topic, b.topic) || a.partition - b.partition,
       );
-      let seen = 0;
       let count = 0;
       let lagRecords = 0;
-      for (const offset of table.offsets(name)) {
-        if (++seen % limits.kafkaElementsPerTurn === 0) await nextTurn();
-        const progress = progressOf(this.#log, offset);
-        if (progress === undefined) continue;
-        const key = keyOf(progress);
+      const isStable = group.groupState === "Stable";
+      await new ProgressReader(this.#log, table).forEach(name, (progress) => {
         count += 1;
         lagRecords += progress.lagRecords;
-        first.add({ ...progress, member: owned.get(key)?.member ?? null });
-        owned.delete(key);
-      }
-      for (const { topic, partition, member } of owned.values()) {
-        const end = partitionOf(this.#log, topic, partition)?.highWatermark;
-        if (end === undefined) continue;
-        count += 1;
-        first.add({ topic, partition, committed: null, end, lagRecords: null, member });
-      }
+        first.add(isStable ? progress : { ...progress, member: null });
+      });
       const members = fitting<Member>(
         group.members.map((member) => ({
           id: member.memberId,
@@ -141,7 +117,7 @@ export class GroupAdmin implements GroupControl {
       for (const [number, log] of partitionsOf(this.#log, topic, partition)) {
         const offset = await offsetAt(log, to, { topic, partition: number });
         const place = { topicId: log.topicEpoch ?? DEFAULT_TOPIC_ID, partition: number };
-        const oldOffset = table.offset(group, place)?.offset ?? null;
+        const oldOffset = positionOf(table.offset(group, place));
         partitions.push({ partition: number, oldOffset, newOffset: offset });
         offsets.push({ ...place, offset, leaderEpoch: -1, metadata: "" });
       }
@@ -196,10 +172,6 @@ export class GroupAdmin implements GroupControl {
 
 function clientOf(access: CallAccess | undefined): GroupClient {
   return { subject: access?.caller.subject ?? "", access };
-}
-
-function keyOf({ topic, partition }: Pick<Partition, "topic" | "partition">): string {
-  return `${topic}/${partition}`;
 }
 
 /** The first elements whose texts fit into half of an answer. */
@@ -257,8 +229,9 @@ async function offsetAt(
   if (to === "start") return log.lowestOffset;
   if (to === "end") return log.highWatermark;
   if (to instanceof Date) {
-    const { atTimestamp, next } = await offsetsSince(log, to.getTime());
-    return atTimestamp ?? next;
+    // Records that are appended during the search must be read too.
+    const end = log.highWatermark;
+    return (await firstAtTime(log, to.getTime()))?.offset ?? end;
   }
   const { lowestOffset: lowest, highWatermark: next } = log;
   if (to >= lowest && to <= next) return to;

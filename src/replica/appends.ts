@@ -1,4 +1,5 @@
 import {
+  admitBatch,
   assert,
   AssertionError,
   checkRecord,
@@ -6,7 +7,6 @@ import {
   limits,
   ProglogError,
   spanErrorOf,
-  validateBatch,
   validateBatchHeader,
 } from "../base/index.ts";
 import type { AppendAllOptions } from "./options.ts";
@@ -30,9 +30,9 @@ import {
   batchStamp,
   checkBatches,
   checkConditions,
-  mustInflate,
   notAppended,
   refuseEarly,
+  uncheckedOf,
 } from "./checks.ts";
 import type { UncheckedBatch } from "./checks.ts";
 import { Comparisons } from "./comparisons.ts";
@@ -168,21 +168,17 @@ export class Appends {
    * Appends one RecordBatch (magic 2). It is validated here and can also fail with `CORRUPT_BATCH`,
    * `BATCH_TOO_LARGE` and `UNSUPPORTED_COMPRESSION`. Topics accept all codecs, but only the header
    * and the checksum of batches with snappy, lz4 or zstd are validated. The log takes ownership of
-   * the buffer and writes base offset and leader epoch into it. The producer stamp is read from the
+   * the buffer and writes base offset, leader epoch and newest time into it. The producer stamp is read from the
    * batch header.
    */
   appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
     try {
       checkConditions(options);
       const isPlain = !isCompressed(batch);
-      const header = isPlain ? validateBatch(batch) : validateBatchHeader(batch);
+      const header = isPlain ? admitBatch(batch) : validateBatchHeader(batch);
       const content = { kind: "batch", batch, recordCount: header.recordCount } as const;
       const stamped = { ...options, stamp: batchStamp(header, options.stamp) };
-      return this.#inOrder(
-        content,
-        stamped,
-        mustInflate(batch, options.to) ? [{ batch, header }] : [],
-      );
+      return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to));
     } catch (error) {
       return this.#refuseOnArrival(error, options);
     }

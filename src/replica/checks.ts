@@ -1,12 +1,13 @@
 import {
+  admitBatch,
   BATCH_CODEC,
   batchCodec,
   DEFAULT_TOPIC,
   isCompressed,
+  lacksNewestTime,
   limits,
   ProglogError,
   unsupportedCompression,
-  validateBatch,
   validateBatchHeader,
 } from "../base/index.ts";
 import type {
@@ -50,15 +51,28 @@ const UNCHECKED_CODECS: ReadonlySet<number> = new Set([
  * store batches with snappy, lz4 and zstd as they came; `default` refuses them, because released
  * clients cannot read them.
  */
-export function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
+function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
   const isTopic = to !== undefined && to.topic !== DEFAULT_TOPIC;
   return isCompressed(batch) && !(isTopic && UNCHECKED_CODECS.has(batchCodec(batch)));
 }
 
-/** A compressed batch whose records are not validated yet. */
+/** A compressed batch whose records must be read before it is appended. */
 export interface UncheckedBatch {
   readonly batch: Uint8Array;
   readonly header: BatchHeader;
+  /** They are read only for their newest time, and the batch is appended also if that fails. */
+  readonly isOnlyForTime?: boolean;
+}
+
+/** The batch, if its records must be validated, or if its header needs their newest time. */
+export function uncheckedOf(
+  batch: Uint8Array,
+  header: BatchHeader,
+  to: TopicPartition | undefined,
+): UncheckedBatch[] {
+  if (mustInflate(batch, to)) return [{ batch, header }];
+  const isOnlyForTime = isCompressed(batch) && lacksNewestTime(header);
+  return isOnlyForTime ? [{ batch, header, isOnlyForTime }] : [];
 }
 
 /**
@@ -74,10 +88,10 @@ export function checkBatches(batches: readonly TargetedBatch[]): UncheckedBatch[
       throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
     }
     checkConditions({ expectedOffset });
-    const header = isCompressed(batch) ? validateBatchHeader(batch) : validateBatch(batch);
+    const header = isCompressed(batch) ? validateBatchHeader(batch) : admitBatch(batch);
     if (batchCodec(batch) > BATCH_CODEC.zstd) throw unsupportedCompression(batchCodec(batch));
     if (header.producerId >= 0) throw invalid("an append to several topics has no producer stamps");
-    if (mustInflate(batch, to)) unchecked.push({ batch, header });
+    unchecked.push(...uncheckedOf(batch, header, to));
     bytes += PART_HEAD_BYTES + batch.length;
   }
   if (bytes <= limits.batchBytesMax) return unchecked;

@@ -5,6 +5,7 @@ import {
   BATCH_OVERHEAD_BYTES,
   batchCodec,
   claimedInflatedBytes,
+  correctNewestTime,
   limits,
   PiecewiseCheck,
   ProglogError,
@@ -125,21 +126,34 @@ export class OrderedAppends {
     const refusal = waiting.refusal ?? (stream && (stream.failed ?? this.#refused.get(stream)));
     if (refusal !== undefined) throw refusal;
     if (signal?.aborted === true) throw abortError(signal);
-    for (const unchecked of waiting.unchecked) await this.#inflate(unchecked, waiting);
+    for (const unchecked of waiting.unchecked) {
+      await this.#inflate(unchecked, waiting).catch((error: unknown) => {
+        if (unchecked.isOnlyForTime !== true || !(error instanceof ProglogError)) throw error;
+      });
+    }
   }
 
-  async #inflate({ batch, header }: UncheckedBatch, waiting: Waiting): Promise<void> {
+  async #inflate(
+    { batch, header, isOnlyForTime = false }: UncheckedBatch,
+    waiting: Waiting,
+  ): Promise<void> {
     const { inflate } = this.#parts;
     const codec = header.attributes & BATCH_ATTRIBUTES.codecMask;
-    if (inflate === undefined || codec !== BATCH_CODEC.gzip) throw unsupportedCompression(codec);
-    const check = new PiecewiseCheck(header);
+    const isAllowed = isOnlyForTime || codec === BATCH_CODEC.gzip;
+    if (inflate === undefined || !isAllowed) throw unsupportedCompression(codec);
+    let newestMs = -Infinity;
+    const check = new PiecewiseCheck(header, ({ timestampMs }) => {
+      if (timestampMs > newestMs) newestMs = timestampMs;
+    });
     const take = (piece: Uint8Array): void => {
       if (waiting.refusal !== undefined) throw waiting.refusal;
       check.add(piece);
     };
-    const bytesMax = limits.inflatedBatchBytesMax;
-    await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { bytesMax, take });
+    // Other codecs than gzip are decompressed as a whole, and `InflationBacklog` does not count them.
+    const bytesMax = isOnlyForTime ? limits.smallInflatedBytesMax : limits.inflatedBatchBytesMax;
+    await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { codec, bytesMax, take });
     check.end();
+    correctNewestTime(batch, header, newestMs);
   }
 
   /** Rejects the caller, unless it was answered before. */
@@ -216,7 +230,7 @@ function batchesIn(content: Content): readonly Uint8Array[] {
 }
 
 function claimedBytes(batch: Uint8Array): number {
-  // Only gzip is decompressed here.
+  // Only gzip claims a size.
   if (batchCodec(batch) !== BATCH_CODEC.gzip) return 0;
   const claimed = claimedInflatedBytes(batch.subarray(BATCH_OVERHEAD_BYTES));
   return Math.min(claimed, limits.inflatedBatchBytesMax);

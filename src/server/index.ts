@@ -32,12 +32,7 @@
  */
 export type { CallAccess, Caller, GroupClaims } from "./call-access.ts";
 export type { ClusterControl } from "./cluster-service.ts";
-export {
-  type ClusterCommitLog,
-  type CommitLog,
-  offsetsSince,
-  type TopicState,
-} from "./commit-log.ts";
+export { type ClusterCommitLog, type CommitLog, type TopicState } from "./commit-log.ts";
 export { type Authorizer, Gate, type GateOptions } from "./gate.ts";
 export type { GroupControl } from "./group-control.ts";
 export { GrpcServer, type GrpcServerOptions } from "./grpc-server.ts";
@@ -46,6 +41,12 @@ export type { HttpLimits, Readiness } from "./http-context.ts";
 export { createHttpGateway, type HttpGateway, type HttpGatewayOptions } from "./http-gateway.ts";
 export { Linked, LinkedList } from "./linked-list.ts";
 export { type Account, type Meter, processMeter } from "./meter.ts";
+export {
+  firstAtTime,
+  newestRecord,
+  SEARCH_MEMORY_BYTES,
+  type TimedOffset,
+} from "./offsets-by-time.ts";
 export type { OuterDoor } from "./outer-door.ts";
 export { type KafkaApiName, permissionOfKafka, permissionOfMethod } from "./permissions.ts";
 export type { RecordFormat } from "./tail-page.ts";

@@ -61,7 +61,7 @@ export function define(command: Command, run: Run): void {
     .argument("<group>", "name of the group")
     .addHelpText(
       "after",
-      "\nThe lag is the number of records from the committed offset to the end of the partition.",
+      "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.",
     );
   const reset = add(
     "reset",
@@ -94,7 +94,7 @@ export function define(command: Command, run: Run): void {
     )
     .addHelpText(
       "after",
-      "\nStop the consumers of the group first. The next ones continue at the new offsets.",
+      "\nStop the consumers of the group first. The next ones continue at the new offsets.\nA time means the timestamp of the records, as for Kafka's clients.",
     );
   add(
     "delete",

@@ -6,7 +6,7 @@ const listOffsets = {
   key: 2,
   name: "ListOffsets",
   min: 1,
-  max: 6,
+  max: 11,
   flexibleFrom: 6,
   request: {
     replicaId: { type: "int32", default: -1 },
@@ -18,12 +18,14 @@ const listOffsets = {
           array: {
             partitionIndex: "int32",
             currentLeaderEpoch: { type: "int32", since: 4, default: -1 },
-            /** In milliseconds. −1 asks for the end of the partition, and −2 for its start. */
+            /** In milliseconds. Negative values are special: −1 asks for the end, −2 for the start. */
             timestamp: "int64",
           },
         },
       },
     },
+    /** Only for reads from remote storage. */
+    timeoutMs: { type: "int32", since: 10, default: 0 },
   },
   response: {
     throttleTimeMs: { type: "int32", since: 2, default: 0 },

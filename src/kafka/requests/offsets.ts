@@ -1,12 +1,6 @@
-import {
-  batchEndOffset,
-  isCompressed,
-  limits,
-  ProglogError,
-  readBatchHeader,
-  RecordCursor,
-} from "../../base/index.ts";
-import type { CommitLog } from "../../server/index.ts";
+import { ProglogError } from "../../base/index.ts";
+import { firstAtTime, newestRecord, SEARCH_MEMORY_BYTES } from "../../server/index.ts";
+import type { CommitLog, TimedOffset } from "../../server/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
@@ -14,19 +8,29 @@ import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import type { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "../messages/index.ts";
 import { answerPartitions } from "./elements.ts";
 
-const END = -1;
-const START = -2;
 const NO_EPOCH = -1;
+/** The time in an answer whose offset was not looked up by time. */
+const NO_TIME = -1;
+const NOTHING: TimedOffset = { offset: -1, timestamp: NO_TIME };
 
-interface Found {
-  readonly offset: number;
-  /** −1 if the offset was not looked up by time. */
-  readonly timestamp: number;
-}
+type Find = (log: CommitLog, call: KafkaCall) => TimedOffset | Promise<TimedOffset>;
 
-const NOTHING: Found = { offset: -1, timestamp: -1 };
+const start: Find = (log) => ({ offset: log.lowestOffset, timestamp: NO_TIME });
 
-/** The start, the end, or the first offset at or after a time, for each partition. */
+/** What negative times ask for, and the first version with each. There is no remote storage. */
+const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find: Find }> = new Map(
+  [
+    [-1, { since: 1, find: (log) => ({ offset: log.highWatermark, timestamp: NO_TIME }) }],
+    [-2, { since: 1, find: start }],
+    [-3, { since: 7, find: (log, call) => search(call, () => newestRecord(log, call.ending)) }],
+    // The first offset on the local disk, the last one in remote storage, and the next one to upload.
+    [-4, { since: 8, find: start }],
+    [-5, { since: 9, find: () => NOTHING }],
+    [-6, { since: 11, find: () => NOTHING }],
+  ],
+);
+
+/** The first offset at or after a time, or that of a special time, for each partition. */
 export async function listOffsets(
   { topics }: RequestOf<typeof LIST_OFFSETS>,
   call: KafkaCall,
@@ -41,12 +45,13 @@ export async function listOffsets(
     if (typeof log === "number" || refusal !== KAFKA_ERROR.none) {
       return { partitionIndex, errorCode: refusal };
     }
-    // Later versions have further special times.
-    if (timestamp < START) {
+    const special = SPECIAL_TIMES.get(timestamp);
+    if (timestamp < 0 && (special === undefined || call.version < special.since)) {
       return { partitionIndex, errorCode: KAFKA_ERROR.unsupportedVersion };
     }
     try {
-      const found = await find(log, timestamp, call);
+      const found = await (special?.find(log, call) ??
+        search(call, () => firstAtTime(log, timestamp, call.ending)));
       const leaderEpoch = found.offset === NOTHING.offset ? NO_EPOCH : term;
       return { partitionIndex, errorCode: KAFKA_ERROR.none, ...found, leaderEpoch };
     } catch (error) {
@@ -56,46 +61,11 @@ export async function listOffsets(
   return { topics: answers };
 }
 
-async function find(log: CommitLog, timestamp: number, call: KafkaCall): Promise<Found> {
-  if (timestamp === END) return { offset: log.highWatermark, timestamp: -1 };
-  if (timestamp === START) return { offset: log.lowestOffset, timestamp: -1 };
-  return call.room.reading(limits.kafkaSearchStepBytes, () => atTime(log, timestamp, call.ending));
-}
-
-/**
- * The log knows when records were appended, and clients ask for the time in the record, which is
- * earlier, unless the producer's clock is ahead. So the search begins a little before the first record that was appended at or after the time, and goes on
- * by the newest time in the header of each batch. After `limits.kafkaSearchBytesMax` without a result,
- * it answers the offset that it has reached: consumers may read too much. They miss only records whose
- * time is more than `limits.kafkaClockAheadMs` after their append.
- */
-async function atTime(log: CommitLog, timestamp: number, signal: AbortSignal): Promise<Found> {
-  let next = await log.offsetAtTime(timestamp - limits.kafkaClockAheadMs, signal);
-  let searched = 0;
-  while (next !== undefined && next < log.highWatermark) {
-    if (searched > limits.kafkaSearchBytesMax) return { offset: next, timestamp };
-    const batches = await log.read(next, limits.kafkaSearchStepBytes, signal);
-    for (const batch of batches) {
-      if (readBatchHeader(batch).maxTimestamp >= timestamp) return firstIn(batch, timestamp, next);
-      searched += batch.length;
-      next = batchEndOffset(batch);
-    }
-  }
-  return NOTHING;
-}
-
-/** The first record of a batch at or after a time. A compressed batch is not decompressed for this. */
-function firstIn(batch: Uint8Array, timestamp: number, from: number): Found {
-  if (!isCompressed(batch)) {
-    const cursor = new RecordCursor();
-    cursor.open(batch);
-    while (cursor.next()) {
-      const { offset, timestampMs } = cursor;
-      if (offset >= from && timestampMs >= timestamp) return { offset, timestamp: timestampMs };
-    }
-  }
-  const { baseOffset } = readBatchHeader(batch);
-  return { offset: Math.max(from, baseOffset), timestamp };
+async function search(
+  { room }: KafkaCall,
+  run: () => Promise<TimedOffset | undefined>,
+): Promise<TimedOffset> {
+  return (await room.reading(SEARCH_MEMORY_BYTES, run)) ?? NOTHING;
 }
 
 /**
