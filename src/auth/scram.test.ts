@@ -1,5 +1,5 @@
 import assert from "node:assert/strict";
-import { pbkdf2Sync } from "node:crypto";
+import { createHmac, pbkdf2Sync } from "node:crypto";
 import { describe, test } from "node:test";
 import { keysOfSalted, readOpening, ScramExchange } from "./scram.ts";
 
@@ -50,6 +50,7 @@ describe("SCRAM", () => {
       assert.equal(exchange.finish(`c=biws,r=${nonce},p=AAAA`), undefined);
       for (const message of [
         `c=biws,r=${nonce}x,p=${proof}`,
+        `c=biws,r=x${nonce},p=${proof}`,
         `c=biws,r=${example.nonce},p=${proof}`,
         `c=eSws,r=${nonce},p=${proof}`,
         `c=biws,r=${nonce}`,
@@ -60,8 +61,23 @@ describe("SCRAM", () => {
     });
   }
 
+  test("accepts the repeated nonce of librdkafka before 2.6.1, if the proof covers it", () => {
+    const [, example] = EXAMPLES;
+    const { hash, nonce, serverNonce, salt, proof: otherProof } = example;
+    const exchange = begun(example);
+    const last = `c=biws,r=${nonce}${nonce}${serverNonce}`;
+    const salted = pbkdf2Sync("pencil", Buffer.from(salt, "base64"), 4096, 32, hash);
+    const signature = createHmac(hash, keysOfSalted(hash, salted).storedKey)
+      .update(`n=user,r=${nonce},${exchange.challenge},${last}`)
+      .digest();
+    const clientKey = createHmac(hash, salted).update("Client Key").digest();
+    const proof = Buffer.from(clientKey.map((byte, at) => byte ^ (signature[at] as number)));
+    assert.match(exchange.finish(`${last},p=${proof.toString("base64")}`) ?? "", /^v=/);
+    assert.equal(exchange.finish(`${last},p=${otherProof}`), undefined);
+  });
+
   test("reads names with escapes, and ignores optional attributes", () => {
-    const { user, nonce } = readOpening("y,a=a=2Cb=3D,n=a=2Cb=3D,r=x,t=1");
+    const { user, nonce } = readOpening("y,a=a=2Cb=3D,n=a=2Cb=3D,r=x,t=1,tokenauth=false");
     assert.deepEqual([user, nonce], ["a,b=", "x"]);
   });
 

@@ -22,9 +22,12 @@ export interface ScramOpening {
   readonly bare: string;
 }
 
-/** The authorization identity, then the attributes. `y`: the client could do channel binding. */
-const OPENING = /^([ny],(?:a=([^,]+))?,)(n=([^,]+),r=([!-+\--~]+)(?:,[A-Za-z]=[^,]*)*)$/;
-const CLOSING = /^(c=([A-Za-z0-9+/=]+),r=([!-+\--~]+)(?:,[A-Za-z]=[^,]*)*),p=([A-Za-z0-9+/]+=*)$/;
+/**
+ * The authorization identity, then the attributes. `y`: the client could do channel binding. Kafka's
+ * extensions have longer names than the RFC allows.
+ */
+const OPENING = /^([ny],(?:a=([^,]+))?,)(n=([^,]+),r=([!-+\--~]+)(?:,[A-Za-z]+=[^,]*)*)$/;
+const CLOSING = /^(c=([A-Za-z0-9+/=]+),r=([!-+\--~]+)(?:,[A-Za-z]+=[^,]*)*),p=([A-Za-z0-9+/]+=*)$/;
 
 /** Computes the keys from the result of PBKDF2. */
 export function keysOfSalted(
@@ -72,7 +75,9 @@ export class ScramExchange {
   finish(message: string): string | undefined {
     const [, unproved = "", binding = "", nonce = "", proof = ""] = CLOSING.exec(message) ?? [];
     const header = Buffer.from(binding, "base64").toString();
-    if (unproved === "" || header !== this.#opening.header || nonce !== this.#nonce) {
+    // librdkafka before 2.6.1 sends its nonce twice. The proof still covers the server's one.
+    const isSame = nonce === this.#nonce || nonce === this.#opening.nonce + this.#nonce;
+    if (unproved === "" || header !== this.#opening.header || !isSame) {
       throw refused("the last SCRAM message is malformed, or belongs to another exchange");
     }
     const { storedKey, serverKey } = this.#keys;
