@@ -371,6 +371,9 @@ test("an advertised address is an error if others cannot use it or if two protoc
       { advertiseGossipAddr: "[::]:8401" },
       /--advertise-gossip-addr \[::\]:8401 is not an address to connect to/,
     ],
+    [{ advertiseKafkaAddr: "0.0.0.0:9092" }, /-kafka-addr 0\.0\.0\.0:9092 is not an address to/],
+    [{ advertiseKafkaAddr: "a.example:0" }, /--advertise-kafka-addr a\.example:0 has port 0/],
+    [{ advertiseKafkaAddr: "127.0.0.1:8401" }, /-kafka-addr and --bind-addr are both/],
     [{ advertiseHttpAddr: "a.example:0" }, /--advertise-http-addr a\.example:0 has port 0/],
     [
       { ...beyond, advertiseRpcAddr: "127.0.0.1:8400" },

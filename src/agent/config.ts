@@ -355,14 +355,14 @@ function shown(value: unknown): string {
   return (text ?? typeof value).slice(0, SHOWN_CHARS_MAX);
 }
 
-type Advertised =
-  "advertiseRpcAddr" | "advertiseHttpAddr" | "advertiseGossipAddr" | "advertiseExternalAddr";
+type Advertised = Extract<SettingName, `advertise${string}`>;
 
 const ADVERTISED: readonly Advertised[] = [
   "advertiseRpcAddr",
   "advertiseHttpAddr",
   "advertiseGossipAddr",
   "advertiseExternalAddr",
+  "advertiseKafkaAddr",
 ];
 /** Other servers connect to these. Clients may all be on this machine, so their addresses may be loopback. */
 const FOR_SERVERS: readonly Advertised[] = ["advertiseRpcAddr", "advertiseGossipAddr"];
