@@ -2,7 +2,7 @@ import { isIP } from "node:net";
 import type { AddressInfo } from "node:net";
 import { hostname } from "node:os";
 import { formatAddress, limits, ProglogError, silentCallObserver } from "../base/index.ts";
-import type { CallObserver, Observer } from "../base/index.ts";
+import type { CallObserver, Observer, TopicSettings } from "../base/index.ts";
 import { kafkaProtocol, KafkaServer } from "../kafka/index.ts";
 import type { HostPort } from "../kafka/index.ts";
 import { createHttpGateway, GrpcServer, HealthServer } from "../server/index.ts";
@@ -110,6 +110,7 @@ export class Doors {
       addressOf: (each) => this.#kafkaOf(each, name, options.kafkaOf),
       control,
       createsTopics: config.kafkaCreateTopics,
+      newTopics: { partitions: config.kafkaTopicPartitions, settings: kafkaTopicSettings(config) },
       onLeaderChange: options.onLeaderChange,
       initialDelayMs: config.kafkaGroupDelay,
       gate,
@@ -268,6 +269,14 @@ export class Doors {
     const isEverywhere = host === "0.0.0.0" || host === "::";
     return formatAddress(isEverywhere ? hostname() : host, port);
   }
+}
+
+function kafkaTopicSettings(config: AgentConfig): TopicSettings {
+  const { kafkaTopicRetentionMs: ms, kafkaTopicRetentionBytes: bytes } = config;
+  const settings: Record<string, string> = {};
+  if (ms > 0) settings["retention.ms"] = String(ms);
+  if (bytes > 0) settings["retention.bytes"] = String(bytes);
+  return settings;
 }
 
 /**

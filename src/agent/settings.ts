@@ -25,6 +25,10 @@ export interface AgentConfig {
   readonly kafkaPort: number | "auto" | "if-free";
   /** Create topics that Kafka's clients ask for. */
   readonly kafkaCreateTopics: boolean;
+  /** The defaults of topics that Kafka's clients create. A retention of 0: no limit. */
+  readonly kafkaTopicPartitions: number;
+  readonly kafkaTopicRetentionMs: number;
+  readonly kafkaTopicRetentionBytes: number;
   /** In milliseconds. */
   readonly kafkaGroupDelay: number;
   /** Empty: Kafka's clients need no password. */
@@ -179,6 +183,27 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     description: "create a topic when a Kafka client asks for one that does not exist",
     schema: values.flag,
     fallback: () => false,
+  },
+  kafkaTopicPartitions: {
+    argument: "<number>",
+    description:
+      "partitions of a topic that a Kafka client creates on first use, or without stating their number",
+    schema: values.positiveCount(limits.topicPartitionsMax),
+    fallback: () => 1,
+  },
+  kafkaTopicRetentionMs: {
+    argument: "<duration>",
+    description:
+      "retention.ms of a new topic that a Kafka client creates without it, like 7d; 0: no limit",
+    schema: values.duration,
+    fallback: () => 0,
+  },
+  kafkaTopicRetentionBytes: {
+    argument: "<size>",
+    description:
+      "retention.bytes of a new topic that a Kafka client creates without it, for each partition; 0: no limit",
+    schema: values.bytes(0),
+    fallback: () => 0,
   },
   kafkaGroupDelay: {
     argument: "<duration>",

@@ -64,6 +64,13 @@ export function count(max: number): ValueSchema<number> {
   });
 }
 
+export function positiveCount(max: number): ValueSchema<number> {
+  return value(`a number from 1 to ${max}`, (given) => {
+    const number = atLeastOrNothing(wholeNumber(given), 1);
+    return number !== undefined && number <= max ? number : undefined;
+  });
+}
+
 /** A DNS label or the empty text, converted to lower case. */
 export const dnsLabel: ValueSchema<string> = value(
   "a DNS label: up to 63 letters, digits and hyphens, no hyphen at either end",

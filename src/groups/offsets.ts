@@ -15,6 +15,8 @@ import { CONSUMER, topicsIn } from "./subscription.ts";
 
 /** An encoded change without its text. */
 const CHANGE_BYTES = 24;
+/** The first version of OffsetCommit with an error of its own for an unknown group. */
+const NOT_FOUND_SINCE = 9;
 
 /** OffsetCommit. Partitions of unknown topics are refused, and the others are stored. */
 export function commit(group: GroupContext, event: CommitEvent): void {
@@ -82,7 +84,10 @@ export function refuse(group: GroupContext, waiting: WaitingOffsets, errorCode: 
 function refusalOfCommit(group: GroupContext, event: CommitEvent): number | undefined {
   const isMember = event.generationId >= 0;
   if (!isMember && group.members.size === 0) return undefined;
-  if (!group.isKnown) return GROUP_ERROR.illegalGeneration;
+  if (!group.isKnown) {
+    const { groupNotFound, illegalGeneration } = GROUP_ERROR;
+    return event.version >= NOT_FOUND_SINCE ? groupNotFound : illegalGeneration;
+  }
   const sender = group.senderOf(event);
   if (typeof sender === "number") return sender;
   if (!isMember) return GROUP_ERROR.unknownMember;

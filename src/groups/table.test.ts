@@ -3,7 +3,13 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
 import { ProglogError } from "../base/index.ts";
-import { encodeDeletedEntry, encodeGroupEntry, encodeOffsetsEntry } from "./entry-codec.ts";
+import {
+  encodeDeletedEntry,
+  encodeGroupEntry,
+  encodeOffsetsEntry,
+  NEGATIVE_TOPIC_IDS,
+} from "./entry-codec.ts";
+import { FieldWriter } from "./fields.ts";
 import type { OffsetChange, StoredGroup } from "./stored.ts";
 import { GroupTable } from "./table.ts";
 
@@ -151,4 +157,28 @@ test("an offset that is committed again keeps its place for a list that is read 
   }
   assert.deepEqual(seen, [0, 1]);
   assert.equal(table.bytes, bytesBefore);
+});
+
+test("an offset that 0.2.0 has stored beside an earlier negative one replaces it", () => {
+  const writer = new FieldWriter();
+  // The version, one group "a" without members, and two offsets.
+  for (const number of [1, 1]) writer.u32(number);
+  writer.text("a");
+  for (const number of [0, 2]) writer.u32(number);
+  for (const [topicId, offset] of [
+    [1, 5],
+    [1 + NEGATIVE_TOPIC_IDS, 2],
+  ] as const) {
+    writer.u64(topicId);
+    for (const number of [0, -1]) writer.u32(number);
+    for (const number of [offset, 0]) writer.u64(number);
+    writer.text("");
+  }
+  const table = new GroupTable();
+  table.restore(writer.finish());
+  assert.deepEqual(
+    [...table.offsets("a")].map(({ topicId, offset }) => [topicId, offset]),
+    [[1, 5]],
+  );
+  assert.equal(table.encode().length, table.bytes);
 });

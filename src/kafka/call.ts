@@ -1,5 +1,5 @@
 import { DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
-import type { AppendOrigin, Observer } from "../base/index.ts";
+import type { AppendOrigin, Observer, TopicSettings } from "../base/index.ts";
 import { NO_TOPIC_ID, permissionOfKafka, TopicIds } from "../server/index.ts";
 import type {
   CallAccess,
@@ -29,6 +29,8 @@ export interface KafkaServices {
   readonly control: ClusterControl;
   /** Create unknown topics when a client asks for them. */
   readonly createsTopics: boolean;
+  /** What a topic gets that a Kafka client creates, unless the request says otherwise. */
+  readonly newTopics: { readonly partitions: number; readonly settings: TopicSettings };
   readonly coordinator: Coordinator;
   /** Undefined: every client has all permissions. */
   readonly gate: Gate | undefined;
@@ -147,7 +149,12 @@ export class KafkaCall {
   /** The id of a topic for clients; `NO_TOPIC_ID` if this server does not know the topic. */
   topicId(name: string): string {
     const number = name === DEFAULT_TOPIC ? DEFAULT_TOPIC_ID : this.known(name, 0)?.topicEpoch;
-    return number === undefined ? NO_TOPIC_ID : this.#ids.of(number);
+    return number === undefined ? NO_TOPIC_ID : this.topicIdOf(number);
+  }
+
+  /** The same for the id that a topic has in the log. */
+  topicIdOf(number: number): string {
+    return this.#ids.of(number);
   }
 
   /** The topic with this id; undefined if this server does not know it, or if it is deleted. */

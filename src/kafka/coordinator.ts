@@ -138,6 +138,16 @@ export class Coordinator {
     return access?.groupRefusal(groupId, this.#claimsOf(groupId));
   }
 
+  /** Whether a request with this permission may use the group. Logs nothing. */
+  async allows(groupId: string, access: CallAccess | undefined): Promise<boolean> {
+    if (access === undefined) return true;
+    await access.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
+    const claims = this.#claimsOf(groupId);
+    // The client would become the owner of a group that is not taken.
+    const isFree = claims?.isTaken === false;
+    return access.allowsToSee(isFree ? { ...claims, owner: access.caller.subject } : claims);
+  }
+
   /** Whether a list for this client has the group. */
   isListedFor(groupId: string, access: CallAccess | undefined): boolean {
     return (

@@ -43,6 +43,9 @@ export const KAFKA_ERROR = {
   unsupportedCompression: 76,
   invalidRecord: 87,
   unknownTopicId: 100,
+  mismatchedEndpointType: 114,
+  unsupportedEndpointType: 115,
+  rebootstrapRequired: 129,
 } as const;
 
 /**

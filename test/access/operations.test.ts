@@ -77,6 +77,46 @@ function asking(message: Api, version: number, request: object, shows = ""): Att
   };
 }
 
+/** A request that names the topic by its id. No answer may have the name for a client that is denied. */
+function askingById(message: Api, version: number, request: (topicId: string) => object): Attempt {
+  return {
+    name: `kafka/${message.name}`,
+    isAllowed: async (client) => {
+      const text = JSON.stringify(await client.kafka.ask(message, version, request(ordersId)));
+      assert.doesNotMatch(text, /"errorCode":100\b/);
+      const isAllowed = !KAFKA_DENIED.test(text);
+      if (!isAllowed) assert.doesNotMatch(text, /orders/);
+      return isAllowed;
+    },
+  };
+}
+
+/** The positions of Kafka's operations in a set of them. */
+const BIT = { read: 3, write: 4, create: 5, delete: 6, alter: 7, describe: 8, idempotentWrite: 12 };
+
+/** Allowed if the answer lists the operation for the topic, the group or the cluster. */
+function listing(of: "topic" | "group" | "cluster", operation: keyof typeof BIT): Attempt {
+  const operationsOf = async ({ kafka: client }: GuardedClient): Promise<number | undefined> => {
+    if (of === "cluster") {
+      const request = { includeClusterAuthorizedOperations: true };
+      return (await client.ask(kafka.DESCRIBE_CLUSTER, 2, request)).clusterAuthorizedOperations;
+    }
+    if (of === "group") {
+      const request = { groups: ["billing"], includeAuthorizedOperations: true };
+      return (await client.ask(kafka.DESCRIBE_GROUPS, 6, request)).groups[0]?.authorizedOperations;
+    }
+    const request = { topics: [{ name: "orders" }], includeTopicAuthorizedOperations: true };
+    return (await client.ask(kafka.METADATA, 13, request)).topics[0]?.topicAuthorizedOperations;
+  };
+  return {
+    name: `bit ${BIT[operation]} of the ${of}`,
+    isAllowed: async (client) =>
+      (((await operationsOf(client)) ?? 0) & (1 << BIT[operation])) !== 0,
+  };
+}
+
+/** It changes when the topic is created again. */
+let ordersId = "";
 const orders = { log: "orders" };
 const batch = (): Uint8Array => encodeBatch([{ value: Buffer.from("x") }], { nowMs: 1 });
 const batchRequest = { ...orders, batch: batch(), expectedOffset: undefined };
@@ -124,6 +164,8 @@ const ROWS: Record<
       http("GET /v1/servers"),
       http("GET /v1/topics"),
       http("GET /openapi.json"),
+      listing("cluster", "describe"),
+      asking(kafka.DESCRIBE_CONFIGS, 4, { resources: [{ ...resource, resourceType: 32 }] }),
       asking(kafka.METADATA, 1, { topics: [] }, "},{"),
       asking(kafka.DESCRIBE_CLUSTER, 0, { includeClusterAuthorizedOperations: false }),
       asking(kafka.DESCRIBE_CONFIGS, 1, {
@@ -146,6 +188,7 @@ const ROWS: Record<
           return (await on("orders")) || on("news");
         },
       },
+      listing("cluster", "idempotentWrite"),
       asking(kafka.INIT_PRODUCER_ID, 1, { transactionalId: null, transactionTimeoutMs: 1 }),
     ],
   },
@@ -158,6 +201,7 @@ const ROWS: Record<
       log("ProduceBatches", api.encodeProduceBatchRequest(batchRequest)),
       log("ProduceAll", api.encodeProduceAllRequest([batchRequest])),
       http("POST /v1/records?topic=orders", { value: "x" }),
+      listing("topic", "write"),
       asking(kafka.PRODUCE, 7, {
         acks: -1,
         timeoutMs: 60_000,
@@ -172,6 +216,7 @@ const ROWS: Record<
       log("ConsumeStream", consumeRequest(0, orders)),
       log("ConsumeBatches", consumeRequest(0, orders)),
       http("GET /v1/records?topic=orders&offset=0"),
+      listing("topic", "read"),
       asking(kafka.FETCH, 4, {
         maxWaitMs: 0,
         minBytes: 0,
@@ -189,6 +234,8 @@ const ROWS: Record<
       http("GET /v1/topics", undefined, "orders"),
       asking(kafka.METADATA, 1, { topics: null }, "orders"),
       asking(kafka.METADATA, 1, { topics: [{ name: "orders" }] }),
+      askingById(kafka.METADATA, 13, (topicId) => ({ topics: [{ topicId, name: "" }] })),
+      listing("topic", "describe"),
       asking(kafka.LIST_OFFSETS, 2, {
         replicaId: -1,
         topics: partitions({ partitionIndex: 0, timestamp: -1 }),
@@ -222,8 +269,11 @@ const ROWS: Record<
       }),
       asking(kafka.ALTER_CONFIGS, 1, { resources: [resource], validateOnly: true }),
       asking(kafka.INCREMENTAL_ALTER_CONFIGS, 0, { resources: [resource], validateOnly: true }),
+      listing("topic", "create"),
+      listing("topic", "delete"),
       control("DeleteTopic", { name: "orders" }),
       asking(kafka.DELETE_TOPICS, 3, { topicNames: ["orders"], timeoutMs: 1 }),
+      askingById(kafka.DELETE_TOPICS, 6, (topicId) => ({ topics: [{ topicId }], timeoutMs: 1 })),
     ],
   },
   joinGroup: {
@@ -237,6 +287,7 @@ const ROWS: Record<
       }),
       asking(kafka.SYNC_GROUP, 2, { ...member, assignments: [] }),
       asking(kafka.HEARTBEAT, 2, member),
+      listing("group", "read"),
     ],
   },
   describeGroup: {
@@ -250,6 +301,11 @@ const ROWS: Record<
       asking(kafka.DESCRIBE_GROUPS, 2, { groups: ["billing"] }),
       asking(kafka.OFFSET_FETCH, 5, { groupId: "billing", topics: null }, "orders"),
       asking(kafka.OFFSET_FETCH, 8, { groups: [{ groupId: "billing", topics: null }] }),
+      askingById(kafka.OFFSET_FETCH, 10, (topicId) => ({
+        groups: [{ groupId: "billing", topics: [{ topicId, partitionIndexes: [0] }] }],
+      })),
+      asking(kafka.LIST_GROUPS, 5, { typesFilter: ["classic"] }, "billing"),
+      listing("group", "describe"),
     ],
   },
   changeGroup: {
@@ -258,6 +314,11 @@ const ROWS: Record<
       control("ResetGroup", { group: "billing", topic: "orders", to: "start" }),
       http("POST /v1/groups/reset", { group: "billing", topic: "orders", to: "start" }),
       asking(kafka.OFFSET_COMMIT, 2, commit),
+      askingById(kafka.OFFSET_COMMIT, 10, (topicId) => ({
+        groupId: "new",
+        topics: commit.topics.map((topic) => ({ ...topic, topicId })),
+      })),
+      listing("group", "delete"),
       asking(kafka.LEAVE_GROUP, 2, member),
       asking(kafka.OFFSET_DELETE, 0, commit),
       control("DeleteGroup", { group: "billing" }),
@@ -274,6 +335,7 @@ const ROWS: Record<
     allowed: ["ops"],
     attempts: [
       control("GetStatus"),
+      listing("cluster", "alter"),
       control("TransferLeadership", { to: "unknown" }),
       control("AddMember", { name: "unknown" }),
       control("RemoveMember", { name: "unknown", force: false }),
@@ -311,6 +373,8 @@ test("each operation allows the same clients on all ports", async (t) => {
       JSON.stringify(await root.kafka.ask(kafka.OFFSET_COMMIT, 2, commit)),
       /"errorCode":0/,
     );
+    const { topics } = await root.kafka.ask(kafka.METADATA, 13, { topics: [{ name: "orders" }] });
+    ordersId = topics[0]?.topicId ?? "";
     // The follower has the topic when it has answered a linearizable read.
     await root.grpc(
       api.LOG_METHODS.Consume.path,

@@ -6,7 +6,7 @@ const fetch = {
   key: 1,
   name: "Fetch",
   min: 4,
-  max: 17,
+  max: 18,
   flexibleFrom: 12,
   request: {
     clusterId: { type: "string", since: 12, nullableSince: 12, tag: 0 },

@@ -6,7 +6,7 @@ const findCoordinator = {
   key: 10,
   name: "FindCoordinator",
   min: 0,
-  max: 4,
+  max: 6,
   flexibleFrom: 3,
   request: {
     key: { type: "string", until: 3, default: "" },
@@ -149,7 +149,7 @@ const offsetCommit = {
   key: 8,
   name: "OffsetCommit",
   min: 2,
-  max: 8,
+  max: 10,
   flexibleFrom: 8,
   request: {
     groupId: "string",
@@ -159,7 +159,8 @@ const offsetCommit = {
     retentionTimeMs: { type: "int64", until: 4, default: -1 },
     topics: {
       array: {
-        name: "string",
+        name: { type: "string", until: 9 },
+        topicId: { type: "uuid", since: 10, default: "00000000-0000-0000-0000-000000000000" },
         partitions: {
           array: {
             partitionIndex: "int32",
@@ -175,7 +176,8 @@ const offsetCommit = {
     throttleTimeMs: { type: "int32", since: 3, default: 0 },
     topics: {
       array: {
-        name: "string",
+        name: { type: "string", until: 9 },
+        topicId: { type: "uuid", since: 10, default: "00000000-0000-0000-0000-000000000000" },
         partitions: { array: { partitionIndex: "int32", errorCode: "int16" } },
       },
     },
@@ -187,7 +189,7 @@ const offsetFetch = {
   key: 9,
   name: "OffsetFetch",
   min: 1,
-  max: 8,
+  max: 10,
   flexibleFrom: 6,
   request: {
     groupId: { type: "string", until: 7, default: "" },
@@ -201,8 +203,15 @@ const offsetFetch = {
     groups: {
       array: {
         groupId: "string",
+        /** Only members of the new group protocol are checked. */
+        memberId: { type: "string", since: 9, nullableSince: 9, default: null },
+        memberEpoch: { type: "int32", since: 9, default: -1 },
         topics: {
-          array: { name: "string", partitionIndexes: { array: "int32" } },
+          array: {
+            name: { type: "string", until: 9 },
+            topicId: { type: "uuid", since: 10, default: "00000000-0000-0000-0000-000000000000" },
+            partitionIndexes: { array: "int32" },
+          },
           nullableSince: 8,
         },
       },
@@ -235,7 +244,8 @@ const offsetFetch = {
         groupId: "string",
         topics: {
           array: {
-            name: "string",
+            name: { type: "string", until: 9 },
+            topicId: { type: "uuid", since: 10, default: "00000000-0000-0000-0000-000000000000" },
             partitions: {
               array: {
                 partitionIndex: "int32",
@@ -280,7 +290,7 @@ const describeGroups = {
   key: 15,
   name: "DescribeGroups",
   min: 0,
-  max: 5,
+  max: 6,
   flexibleFrom: 5,
   request: {
     groups: { array: "string" },
@@ -291,6 +301,7 @@ const describeGroups = {
     groups: {
       array: {
         errorCode: "int16",
+        errorMessage: { type: "string", since: 6, nullableSince: 6, default: null },
         groupId: "string",
         groupState: "string",
         protocolType: "string",
@@ -315,9 +326,12 @@ const listGroups = {
   key: 16,
   name: "ListGroups",
   min: 0,
-  max: 4,
+  max: 5,
   flexibleFrom: 3,
-  request: { statesFilter: { array: "string", since: 4, default: [] } },
+  request: {
+    statesFilter: { array: "string", since: 4, default: [] },
+    typesFilter: { array: "string", since: 5, default: [] },
+  },
   response: {
     throttleTimeMs: { type: "int32", since: 1, default: 0 },
     errorCode: "int16",
@@ -326,6 +340,7 @@ const listGroups = {
         groupId: "string",
         protocolType: "string",
         groupState: { type: "string", since: 4 },
+        groupType: { type: "string", since: 5 },
       },
     },
   },
@@ -335,12 +350,18 @@ const deleteGroups = {
   key: 42,
   name: "DeleteGroups",
   min: 0,
-  max: 2,
+  max: 3,
   flexibleFrom: 2,
   request: { groupsNames: { array: "string" } },
   response: {
     throttleTimeMs: { type: "int32", default: 0 },
-    results: { array: { groupId: "string", errorCode: "int16" } },
+    results: {
+      array: {
+        groupId: "string",
+        errorCode: "int16",
+        errorMessage: { type: "string", since: 3, nullableSince: 3, default: null },
+      },
+    },
   },
 } as const;
 

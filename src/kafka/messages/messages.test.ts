@@ -36,7 +36,12 @@ describe("exact bytes", () => {
     const header = decodeRequestHeader(reader);
     assert.deepEqual(header, { apiKey: 18, apiVersion: 3, correlationId: 7, clientId: "cli" });
     const request = API_VERSIONS.decodeRequest(reader, 3);
-    assert.deepEqual(request, { clientSoftwareName: "java", clientSoftwareVersion: "4.4.0" });
+    assert.deepEqual(request, {
+      clientSoftwareName: "java",
+      clientSoftwareVersion: "4.4.0",
+      clusterId: null,
+      nodeId: -1,
+    });
     const again = written((writer) => {
       encodeRequestHeader(writer, header);
       API_VERSIONS.encodeRequest(writer, request, 3);
@@ -65,11 +70,11 @@ describe("exact bytes", () => {
   });
 
   test("the header of an unsupported version of ApiVersions can be read", () => {
-    const reader = new WireReader(hex("0012 0005 00000007 ffff 00 ffff"));
+    const reader = new WireReader(hex("0012 0063 00000007 ffff 00 ffff"));
     const { apiVersion, clientId } = decodeRequestHeader(reader);
-    assert.deepEqual([apiVersion, clientId], [5, null]);
+    assert.deepEqual([apiVersion, clientId], [99, null]);
     assert.ok(!API_VERSIONS.supports(apiVersion));
-    assert.throws(() => API_VERSIONS.decodeRequest(reader, apiVersion), /supported are 0 to 3/);
+    assert.throws(() => API_VERSIONS.decodeRequest(reader, apiVersion), /supported are 0 to 5/);
   });
 
   test("a request of Metadata for all topics", () => {

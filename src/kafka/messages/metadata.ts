@@ -13,7 +13,7 @@ const metadata = {
     topics: {
       array: {
         topicId: { type: "uuid", since: 10, default: "00000000-0000-0000-0000-000000000000" },
-        /** Null: the topic with the id. */
+        /** Ignored if there is an id. */
         name: { type: "string", nullableSince: 10 },
       },
       nullableSince: 1,

@@ -59,7 +59,7 @@ const initProducerId = {
   key: 22,
   name: "InitProducerId",
   min: 0,
-  max: 4,
+  max: 5,
   flexibleFrom: 2,
   request: {
     transactionalId: { type: "string", nullableSince: 0 },

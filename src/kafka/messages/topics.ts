@@ -271,13 +271,19 @@ const describeCluster = {
   key: 60,
   name: "DescribeCluster",
   min: 0,
-  max: 0,
+  max: 2,
   flexibleFrom: 0,
-  request: { includeClusterAuthorizedOperations: "boolean" },
+  request: {
+    includeClusterAuthorizedOperations: "boolean",
+    /** 1: brokers; 2: controllers. */
+    endpointType: { type: "int8", since: 1, default: 1 },
+    includeFencedBrokers: { type: "boolean", since: 2, default: false },
+  },
   response: {
     throttleTimeMs: { type: "int32", default: 0 },
     errorCode: "int16",
     errorMessage: { type: "string", nullableSince: 0, default: null },
+    endpointType: { type: "int8", since: 1, default: 1 },
     clusterId: "string",
     controllerId: { type: "int32", default: -1 },
     brokers: {
@@ -286,6 +292,7 @@ const describeCluster = {
         host: "string",
         port: "int32",
         rack: { type: "string", nullableSince: 0, default: null },
+        isFenced: { type: "boolean", since: 2, default: false },
       },
     },
     clusterAuthorizedOperations: { type: "int32", default: -2147483648 },
@@ -296,7 +303,7 @@ const describeLogDirs = {
   key: 35,
   name: "DescribeLogDirs",
   min: 1,
-  max: 4,
+  max: 5,
   flexibleFrom: 2,
   request: {
     /** Null means all topics. */
@@ -325,6 +332,7 @@ const describeLogDirs = {
         },
         totalBytes: { type: "int64", since: 4, default: -1 },
         usableBytes: { type: "int64", since: 4, default: -1 },
+        isCordoned: { type: "boolean", since: 5, default: false },
       },
     },
   },

@@ -6,11 +6,14 @@ const apiVersions = {
   key: 18,
   name: "ApiVersions",
   min: 0,
-  max: 3,
+  max: 5,
   flexibleFrom: 3,
   request: {
     clientSoftwareName: { type: "string", since: 3 },
     clientSoftwareVersion: { type: "string", since: 3 },
+    /** The server that the client expects at this address. */
+    clusterId: { type: "string", since: 5, nullableSince: 5, default: null },
+    nodeId: { type: "int32", since: 5, default: -1 },
   },
   response: {
     errorCode: "int16",

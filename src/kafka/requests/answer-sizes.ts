@@ -3,10 +3,12 @@
  * bytes. It is leased before the answer is built. Permissions are not checked, so the size can be too high.
  */
 import { limits } from "../../base/index.ts";
+import { NO_TOPIC_ID } from "../../server/index.ts";
 import type { RequestOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import type {
   CREATE_TOPICS,
+  DELETE_TOPICS,
   DESCRIBE_CONFIGS,
   DESCRIBE_GROUPS,
   DESCRIBE_LOG_DIRS,
@@ -24,11 +26,23 @@ const CHAR_BYTES = 3;
 /** Each setting of a topic is shown with its synonyms, which repeat the value. */
 const TOPIC_SETTINGS_BYTES = 2 * (TOPIC_CONFIGS.size * ROW_BYTES + limits.topicSettingsBytesMax);
 
-export function metadata({ topics }: RequestOf<typeof METADATA>, call: KafkaCall): Promise<number> {
+export async function metadata(
+  { topics, allowAutoTopicCreation }: RequestOf<typeof METADATA>,
+  call: KafkaCall,
+): Promise<number> {
   if (topics === null || (call.version === 0 && topics.length === 0)) return allTopics(call);
-  return sumEach(topics, ({ name, topicId }) =>
-    partitionsOf(call, name ?? call.topicWithId(topicId)),
-  );
+  let missing = 0;
+  const knownBytes = await sumEach(topics, ({ name, topicId }) => {
+    const bytes = partitionsOf(
+      call,
+      topicId === NO_TOPIC_ID ? (name ?? "") : call.topicWithId(topicId),
+    );
+    if (bytes === 0) missing += 1;
+    return bytes;
+  });
+  const { createsTopics, newTopics } = call.services;
+  const created = createsTopics && allowAutoTopicCreation ? missing * newTopics.partitions : 0;
+  return knownBytes + ROW_BYTES * Math.min(created, limits.partitionsMax);
 }
 
 export function describeLogDirs(
@@ -53,6 +67,11 @@ function partitionsOf(call: KafkaCall, name: string | undefined): number {
 
 export function describeConfigs({ resources }: RequestOf<typeof DESCRIBE_CONFIGS>): number {
   return resources.length * TOPIC_SETTINGS_BYTES;
+}
+
+/** The answer has the name of each topic, also if the request has only its id. */
+export function deleteTopics({ topics }: RequestOf<typeof DELETE_TOPICS>): number {
+  return topics.length * 2 * limits.topicNameCharsMax;
 }
 
 export function createTopics({ topics }: RequestOf<typeof CREATE_TOPICS>): number {

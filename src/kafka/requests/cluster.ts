@@ -9,19 +9,35 @@ import type {
   DESCRIBE_LOG_DIRS,
 } from "../messages/index.ts";
 import { answerEach, topicNamed } from "./elements.ts";
+import { clusterOperations } from "./operations.ts";
+
+const ENDPOINT = { brokers: 1, controllers: 2 } as const;
 
 export function describeCluster(
-  _request: RequestOf<typeof DESCRIBE_CLUSTER>,
+  { includeClusterAuthorizedOperations, endpointType }: RequestOf<typeof DESCRIBE_CLUSTER>,
   call: KafkaCall,
 ): ResponseOf<typeof DESCRIBE_CLUSTER> {
+  const refuse = (errorCode: number, errorMessage: string): ResponseOf<typeof DESCRIBE_CLUSTER> => {
+    return { errorCode, errorMessage, clusterId: "", brokers: [] };
+  };
+  if (!call.isAllowedSomewhere) {
+    return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
+  }
+  if (endpointType === ENDPOINT.controllers) {
+    return refuse(KAFKA_ERROR.mismatchedEndpointType, "this is a broker, not a controller");
+  }
+  if (endpointType !== ENDPOINT.brokers) {
+    return refuse(KAFKA_ERROR.unsupportedEndpointType, `there is no endpoint type ${endpointType}`);
+  }
   const { clusterId, leaderId, list } = call.brokers;
-  if (!call.isAllowedSomewhere)
-    return { errorCode: KAFKA_ERROR.clusterDenied, clusterId: "", controllerId: -1, brokers: [] };
   return {
     errorCode: KAFKA_ERROR.none,
     clusterId,
     controllerId: leaderId,
     brokers: list.map(({ nodeId, ...address }) => ({ brokerId: nodeId, ...address })),
+    clusterAuthorizedOperations: includeClusterAuthorizedOperations
+      ? clusterOperations(call)
+      : undefined,
   };
 }
 
@@ -31,8 +47,13 @@ export async function describeLogDirs(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_LOG_DIRS>> {
   const access = call.access();
-  const asked = topics && new Map(topics.map(({ topic, partitions }) => [topic, partitions]));
-  const names = asked?.keys() ?? Array.from(call.log.topics(), ({ name }) => name);
+  const asked = new Map<string, (readonly number[])[]>();
+  for (const { topic, partitions } of topics ?? []) {
+    const lists = asked.get(topic);
+    if (lists === undefined) asked.set(topic, [partitions]);
+    else lists.push(partitions);
+  }
+  const names = topics !== null ? asked.keys() : Array.from(call.log.topics(), ({ name }) => name);
   const described = await answerEach(names, (name) => {
     const topic = topicNamed(call, name);
     if (topic === undefined || access?.allows(name) === false) return [];
@@ -42,11 +63,10 @@ export async function describeLogDirs(
       offsetLag: 0,
       isFutureKey: false,
     }));
-    const indexes = asked?.get(name) ?? [];
     // A request can have millions of numbers, so only those of partitions are kept.
-    const wanted = new Set(indexes.filter((index) => index in sizes));
-    const isWanted = (index: number): boolean => indexes.length === 0 || wanted.has(index);
-    return [{ name, partitions: sizes.filter(({ partitionIndex }) => isWanted(partitionIndex)) }];
+    const wanted = new Set(asked.get(name)?.flatMap((list) => list.filter((at) => at in sizes)));
+    const partitions = sizes.filter((_, at) => topics === null || wanted.has(at));
+    return partitions.length === 0 ? [] : [{ name, partitions }];
   });
   const log = { errorCode: KAFKA_ERROR.none, logDir: "/proglog", topics: described.flat() };
   return { results: [log] };

@@ -1,4 +1,4 @@
-import { DEFAULT_TOPIC, isTopicName, unknownTopic } from "../../base/index.ts";
+import { DEFAULT_TOPIC, isTopicName, settingItems, unknownTopic } from "../../base/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
@@ -21,7 +21,8 @@ import {
 } from "./topic-changes.ts";
 import type { GivenSettings } from "./topic-changes.ts";
 
-const RESOURCE = { topic: 2, broker: 4 } as const;
+const RESOURCE = { topic: 2, broker: 4, brokerLogger: 8, clientMetrics: 16, group: 32 } as const;
+const KINDS: ReadonlySet<number> = new Set(Object.values(RESOURCE));
 /** Where a value comes from: the topic, or nowhere. */
 const SOURCE = { topic: 1, default: 5 } as const;
 const OPERATION = { set: 0, delete: 1, append: 2, subtract: 3 } as const;
@@ -29,7 +30,7 @@ const OPERATION = { set: 0, delete: 1, append: 2, subtract: 3 } as const;
 type Result = ResponseOf<typeof DESCRIBE_CONFIGS>["results"][number];
 type Config = Result["configs"][number];
 
-/** The settings of topics and servers. Settings of a server cannot be changed here. */
+/** The settings of topics and servers. Settings of a server cannot be changed here, and other resources have none. */
 export async function describeConfigs(
   { resources, includeSynonyms }: RequestOf<typeof DESCRIBE_CONFIGS>,
   call: KafkaCall,
@@ -50,16 +51,16 @@ export async function describeConfigs(
       const wanted = configs.filter(({ name }) => keys.size === 0 || keys.has(name));
       return { ...resource, errorCode: KAFKA_ERROR.none, configs: shown.add(wanted) };
     };
-    if (resourceType === RESOURCE.broker) {
+    if (!KINDS.has(resourceType)) {
+      return refuse(KAFKA_ERROR.invalidRequest, `there is no resource type ${resourceType}`);
+    }
+    if (resourceType !== RESOURCE.topic) {
       if (!call.isAllowedSomewhere)
         return refuse(KAFKA_ERROR.clusterDenied, "the client may not use any topic");
       // Without a name, the request is about settings that were changed for all servers.
-      if (resourceName === "") return answer([]);
+      if (resourceType !== RESOURCE.broker || resourceName === "") return answer([]);
       if (resourceName === own) return answer(brokerConfigs(call, votersCount));
       return refuse(KAFKA_ERROR.invalidRequest, `this is server ${own}, not "${resourceName}"`);
-    }
-    if (resourceType !== RESOURCE.topic) {
-      return refuse(KAFKA_ERROR.invalidRequest, "only topics and brokers have settings");
     }
     if (access !== undefined && !isAllowed(access, resourceName)) {
       return refuse(KAFKA_ERROR.topicDenied, "the client may not use this topic");
@@ -132,14 +133,15 @@ export function topicConfigs(
 
 /** Tools derive what a cluster can do from some of them. */
 function brokerConfigs(call: KafkaCall, votersCount: number): Config[] {
+  const { partitions, settings } = call.services.newTopics;
   const values = {
     "auto.create.topics.enable": String(call.services.createsTopics),
     "default.replication.factor": String(votersCount),
     "delete.topic.enable": "true",
     "inter.broker.protocol.version": "3.9-IV0",
-    "log.retention.bytes": "-1",
-    "log.retention.ms": "-1",
-    "num.partitions": "1",
+    "log.retention.bytes": settings["retention.bytes"] ?? "-1",
+    "log.retention.ms": settings["retention.ms"] ?? "-1",
+    "num.partitions": String(partitions),
   };
   const rest = { readOnly: true, configSource: SOURCE.default, isSensitive: false };
   return Object.entries(values).map(([name, value]) => ({ name, value, ...rest }));
@@ -185,19 +187,21 @@ function changedBy(
       throw refusal(KAFKA_ERROR.invalidRequest, `${name} has no value`);
     } else if (configOperation === OPERATION.set) {
       changed.set(name, value);
+    } else if (configOperation !== OPERATION.append && configOperation !== OPERATION.subtract) {
+      throw refusal(KAFKA_ERROR.invalidConfig, `there is no operation ${configOperation}`);
     } else if (isListConfig(name)) {
-      const items = (list = ""): string[] => list.split(",").filter((item) => item !== "");
-      const given = items(value);
-      const others = items(present[name] ?? TOPIC_CONFIGS.get(name)?.value).filter(
-        (item) => !given.includes(item),
-      );
-      const isAdded = configOperation === OPERATION.append;
-      changed.set(name, (isAdded ? [...others, ...given] : others).join(","));
+      const given = new Set(settingItems(value));
+      const items = settingItems(present[name] ?? TOPIC_CONFIGS.get(name)?.value ?? "");
+      const next =
+        configOperation === OPERATION.append
+          ? new Set([...items, ...given])
+          : items.filter((item) => !given.has(item));
+      changed.set(name, [...next].join(","));
     } else {
       throw refusal(KAFKA_ERROR.invalidConfig, `${name} is not a list`);
     }
   }
-  return Object.fromEntries(changed);
+  return settingsOf(Array.from(changed, ([name, value]) => ({ name, value })));
 }
 
 /** A topic that is there twice gets one answer, and is not changed. */

@@ -20,7 +20,12 @@ export async function deleteTopics(
   // A server that is behind would take the id of a deleted topic for the topic that now has its name.
   const isCurrent = hasIds && (await catchUp(call));
   const items = await answerEach(asked, (topic) => ({ name: keyOf(topic, call), topic }));
-  const shown = new Map(items.map(({ name, topic }) => [name, topic]));
+  const shown = new Map<string, Asked>();
+  for (const { name: key, topic } of items) {
+    const earlier = shown.get(key) ?? topic;
+    const { topicId } = topic.topicId === NO_TOPIC_ID ? earlier : topic;
+    shown.set(key, { name: topic.name ?? earlier.name, topicId });
+  }
   const outcomes = await attemptEach(call, items, async ({ topic }) => {
     if ((topic.name === null) === (topic.topicId === NO_TOPIC_ID)) {
       throw refusal(KAFKA_ERROR.invalidRequest, "a topic needs either a name or an id");

@@ -37,7 +37,11 @@ const COUNT: number = 10 * limits.kafkaElementsPerTurn;
 const LOOKUPS_MAX: number = 4 * limits.kafkaElementsPerTurn;
 const TOPIC = 2;
 /** The last versions that have the names of topics. */
-const NAMED_MAX: ReadonlyMap<Api, number> = new Map([[FETCH, 12]]);
+const NAMED_MAX: ReadonlyMap<Api, number> = new Map<Api, number>([
+  [FETCH, 12],
+  [OFFSET_COMMIT, 9],
+  [OFFSET_FETCH, 9],
+]);
 
 /** Counts the lookups in each turn of the event loop. */
 class CountedLog {
@@ -94,6 +98,7 @@ async function ask<T extends ApiTable>(
   const coordinator = { table, handle, describe: describeGroup, refusalToRead };
   const services = {
     ...{ log, name: "a", addressOf: () => ({ host: "a", port: 1 }), coordinator },
+    newTopics: { partitions: 1, settings: {} },
     ...{ createsTopics: false, observer: silentObserver },
   } as unknown as KafkaServices;
   const meter = new Meter();

@@ -14,6 +14,9 @@ type Response = ResponseOf<typeof FETCH>;
 type PartitionAnswer = Response["responses"][number]["partitions"][number];
 
 const READ_COMMITTED = 1;
+/** The epochs of requests that name all partitions. */
+const NEW_SESSION = 0;
+const NO_SESSION = -1;
 /** From this version on, requests name topics by their ids. */
 const TOPIC_IDS_SINCE = 13;
 /** The memory of a view of a buffer. */
@@ -27,7 +30,7 @@ const VIEW_BYTES = 100;
 export async function fetch(request: Request, call: KafkaCall): Promise<Response> {
   // This server has no sessions (KIP-227). The client had one with another server at this address, and
   // names only the partitions that have changed. After the error, it names all.
-  if (request.sessionEpoch > 0) {
+  if (request.sessionEpoch !== NEW_SESSION && request.sessionEpoch !== NO_SESSION) {
     return { errorCode: KAFKA_ERROR.unknownFetchSession, responses: [] };
   }
   const reads = await Reads.open(request, call);

@@ -21,7 +21,8 @@ import type {
   OFFSET_FETCH,
   SYNC_GROUP,
 } from "../messages/index.ts";
-import { ANSWER_ELEMENTS_MAX, answerEach, answerPartitions, withoutRepeats } from "./elements.ts";
+import { ANSWER_ELEMENTS_MAX, answerEach, answerPartitions } from "./elements.ts";
+import { groupOperations } from "./operations.ts";
 
 const GROUP = 0;
 const TRANSACTION = 1;
@@ -31,6 +32,12 @@ const SEVERAL_COORDINATORS_SINCE = 4;
 const SEVERAL_GROUPS_SINCE = 8;
 /** From this version on, SyncGroup must name the protocol. */
 const PROTOCOL_REQUIRED_SINCE = 5;
+/** From this version on, OffsetCommit and OffsetFetch name topics by their ids. */
+const TOPIC_IDS_SINCE = 10;
+/** From this version on, DescribeGroups has an error for an unknown group. */
+const NOT_FOUND_SINCE = 6;
+/** The type of all groups here, in contrast to those of the new protocol (KIP-848). */
+const CLASSIC = "classic";
 
 /** Bytes of a request are views of it, which would keep all of it in memory. */
 const copyOf = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);
@@ -146,8 +153,8 @@ export async function offsetCommit(
   const { groupId, groupInstanceId, memberId, generationIdOrMemberEpoch, topics } = request;
   if (!call.isAllowedSomewhere) return { topics: withError(topics, KAFKA_ERROR.groupDenied) };
   const { allowed, denied } = await byPermission(call, topics);
-  const placed = await answerPartitions(allowed, (each, { name }) => ({
-    ...partitionOf(call, name, each.partitionIndex),
+  const placed = await answerPartitions(allowed, (each, topic) => ({
+    ...partitionOf(call, topic, each.partitionIndex),
     offset: each.committedOffset,
     leaderEpoch: each.committedLeaderEpoch,
     metadata: each.committedMetadata,
@@ -170,9 +177,9 @@ export async function offsetDelete(
 ): Promise<ResponseOf<typeof OFFSET_DELETE>> {
   if (!call.isAllowedSomewhere) return { errorCode: KAFKA_ERROR.groupDenied, topics: [] };
   const { allowed, denied } = await byPermission(call, topics);
-  const placed = await answerPartitions(allowed, ({ partitionIndex }, { name }) => ({
-    topic: name,
-    ...partitionOf(call, name, partitionIndex),
+  const placed = await answerPartitions(allowed, ({ partitionIndex }, topic) => ({
+    topic: topic.name,
+    ...partitionOf(call, topic, partitionIndex),
   }));
   const { errorCode, errorCodes } = await call.coordinator.handle<"deleteOffsets">(
     groupId,
@@ -186,13 +193,17 @@ export async function offsetDelete(
   return { errorCode, topics: isOk ? [...withErrors(allowed, errorCodes), ...denied] : [] };
 }
 
-interface AskedTopic {
+/** A topic as a request has it: by its name, or in later versions by its id. */
+interface TopicKey {
   readonly name: string;
+  readonly topicId?: string | undefined;
+}
+
+interface AskedTopic extends TopicKey {
   readonly partitions: readonly { readonly partitionIndex: number }[];
 }
 
-interface AnsweredTopic {
-  readonly name: string;
+interface AnsweredTopic extends TopicKey {
   readonly partitions: readonly { readonly partitionIndex: number; readonly errorCode: number }[];
 }
 
@@ -201,30 +212,38 @@ async function byPermission<Topic extends AskedTopic>(
   call: KafkaCall,
   topics: readonly Topic[],
 ): Promise<{ readonly allowed: readonly Topic[]; readonly denied: readonly AnsweredTopic[] }> {
-  const denied = await deniedNames(call, topics);
+  const errorCodes = await topicErrors(call, topics);
   return {
-    allowed: topics.filter(({ name }) => !denied.has(name)),
-    denied: withError(
-      topics.filter(({ name }) => denied.has(name)),
-      KAFKA_ERROR.topicDenied,
-    ),
+    allowed: topics.filter((_, at) => errorCodes[at] === KAFKA_ERROR.none),
+    denied: topics.flatMap((topic, at) => {
+      const errorCode = errorCodes[at] as number;
+      return errorCode === KAFKA_ERROR.none ? [] : withError([topic], errorCode);
+    }),
   };
 }
 
-async function deniedNames(
-  call: KafkaCall,
-  topics: readonly { readonly name: string }[],
-): Promise<ReadonlySet<string>> {
+/** For each topic, why the client cannot use it. An unknown name is no reason. */
+function topicErrors(call: KafkaCall, topics: readonly TopicKey[]): Promise<number[]> {
   const access = call.access();
-  if (access === undefined) return new Set();
-  const names = new Set(topics.map(({ name }) => name));
-  const denied = await answerEach(names, (name) => (isAllowed(access, name) ? [] : [name]));
-  return new Set(denied.flat());
+  const decided = new Map<string, boolean>();
+  return answerEach(topics, (topic) => {
+    const name = nameOf(call, topic);
+    if (name === undefined) return KAFKA_ERROR.unknownTopicId;
+    if (access === undefined) return KAFKA_ERROR.none;
+    if (!decided.has(name)) decided.set(name, isAllowed(access, name));
+    return decided.get(name) === true ? KAFKA_ERROR.none : KAFKA_ERROR.topicDenied;
+  });
+}
+
+/** Undefined if no topic has the id. */
+function nameOf(call: KafkaCall, { name, topicId = "" }: TopicKey): string | undefined {
+  return call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
 }
 
 function withError(topics: readonly AskedTopic[], errorCode: number): AnsweredTopic[] {
-  return topics.map(({ name, partitions }) => ({
+  return topics.map(({ name, topicId, partitions }) => ({
     name,
+    topicId,
     partitions: partitions.map(({ partitionIndex }) => ({ partitionIndex, errorCode })),
   }));
 }
@@ -232,8 +251,9 @@ function withError(topics: readonly AskedTopic[], errorCode: number): AnsweredTo
 /** The codes have the order of the partitions in the request. */
 function withErrors(topics: readonly AskedTopic[], errorCodes: readonly number[]): AnsweredTopic[] {
   let at = 0;
-  return topics.map(({ name, partitions }) => ({
+  return topics.map(({ name, topicId, partitions }) => ({
     name,
+    topicId,
     partitions: partitions.map(({ partitionIndex }) => ({
       partitionIndex,
       errorCode: errorCodes[at++] ?? KAFKA_ERROR.unknown,
@@ -241,14 +261,16 @@ function withErrors(topics: readonly AskedTopic[], errorCodes: readonly number[]
   }));
 }
 
-function partitionOf(call: KafkaCall, topic: string, partition: number): NamedPartition {
-  const log = call.known(topic, partition);
+function partitionOf(call: KafkaCall, key: TopicKey, partition: number): NamedPartition {
+  const topic = nameOf(call, key);
+  const log = topic === undefined ? undefined : call.known(topic, partition);
   const topicId = topic === DEFAULT_TOPIC ? DEFAULT_TOPIC_ID : log?.topicEpoch;
   return { topicId: log === undefined ? undefined : topicId, partition };
 }
 
 type FetchedTopics = readonly {
   readonly name: string;
+  readonly topicId?: string | undefined;
   readonly partitions: readonly {
     readonly partitionIndex: number;
     readonly committedOffset: number;
@@ -261,8 +283,7 @@ type FetchedTopics = readonly {
 interface AskedGroup {
   readonly groupId: string;
   /** Null: all topics with a committed offset. */
-  readonly topics:
-    readonly { readonly name: string; readonly partitionIndexes: readonly number[] }[] | null;
+  readonly topics: readonly (TopicKey & { readonly partitionIndexes: readonly number[] })[] | null;
 }
 
 /** The committed offsets. A partition without one has the offset −1 and no error. */
@@ -271,7 +292,7 @@ export async function offsetFetch(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof OFFSET_FETCH>> {
   const isSingle = call.version < SEVERAL_GROUPS_SINCE;
-  const asked = isSingle ? [{ groupId, topics }] : withoutRepeats(groups, (each) => each.groupId);
+  const asked = isSingle ? [{ groupId, topics }] : mergedById(groups);
   checkPartitionsCount(asked);
   // A former leader does not have the latest commits.
   const errorCode = await call.log.readBarrier(call.ending).then(
@@ -306,6 +327,20 @@ export async function offsetFetch(
   return { errorCode: code, topics: refused };
 }
 
+/** A repeated group gets one answer, with all topics that were asked for. */
+function mergedById(groups: readonly AskedGroup[]): AskedGroup[] {
+  const byId = new Map<string, AskedGroup["topics"][]>();
+  for (const { groupId, topics } of groups) {
+    const lists = byId.get(groupId);
+    if (lists === undefined) byId.set(groupId, [topics]);
+    else lists.push(topics);
+  }
+  return Array.from(byId, ([groupId, lists]) => ({
+    groupId,
+    topics: lists.includes(null) ? null : lists.flatMap((topics) => topics ?? []),
+  }));
+}
+
 /** Numbers are not counted when a request is read, but each of these gets an element in the answer. */
 function checkPartitionsCount(groups: readonly AskedGroup[]): void {
   let count = 0;
@@ -328,16 +363,16 @@ async function fetched(
 ): Promise<FetchedTopics[]> {
   const asked = await answerEach(groups, ({ groupId, topics }) =>
     (topics === null ? storedTopics(call, table, groupId) : withoutRepeatedPartitions(topics)).map(
-      ({ name, partitionIndexes }) => ({
-        ...{ groupId, name, partitions: partitionIndexes },
-      }),
+      ({ name, topicId, partitionIndexes: partitions }) => ({ groupId, name, topicId, partitions }),
     ),
   );
   const all = asked.flat();
-  const denied = await deniedNames(call, all);
-  const answers = await answerPartitions(all, (partitionIndex, { groupId, name }) => {
-    if (denied.has(name)) return nothingAt(partitionIndex, KAFKA_ERROR.topicDenied);
-    const { topicId } = partitionOf(call, name, partitionIndex);
+  const errorCodes = await topicErrors(call, all);
+  const checked = all.map((topic, at) => ({ ...topic, refusal: errorCodes[at] as number }));
+  const answers = await answerPartitions(checked, (partitionIndex, topic) => {
+    const { groupId, refusal } = topic;
+    if (refusal !== KAFKA_ERROR.none) return nothingAt(partitionIndex, refusal);
+    const { topicId } = partitionOf(call, topic, partitionIndex);
     const stored =
       topicId === undefined
         ? undefined
@@ -355,13 +390,17 @@ async function fetched(
 function withoutRepeatedPartitions(
   topics: NonNullable<AskedGroup["topics"]>,
 ): NonNullable<AskedGroup["topics"]> {
-  const byName = new Map<string, Set<number>>();
-  for (const { name, partitionIndexes } of topics) {
-    const indexes = byName.get(name) ?? new Set();
-    byName.set(name, indexes);
-    for (const index of partitionIndexes) indexes.add(index);
+  const byKey = new Map<string, TopicKey & { readonly indexes: Set<number> }>();
+  for (const { name, topicId, partitionIndexes } of topics) {
+    const key = `${topicId ?? ""}${name}`;
+    const topic = byKey.get(key) ?? { name, topicId, indexes: new Set<number>() };
+    byKey.set(key, topic);
+    for (const index of partitionIndexes) topic.indexes.add(index);
   }
-  return Array.from(byName, ([name, indexes]) => ({ name, partitionIndexes: [...indexes] }));
+  return Array.from(byKey.values(), ({ indexes, ...key }) => ({
+    ...key,
+    partitionIndexes: [...indexes],
+  }));
 }
 
 function nothingAt(partitionIndex: number, errorCode: number): FetchedTopics[0]["partitions"][0] {
@@ -385,12 +424,14 @@ function storedTopics(
   return Array.from(byId, ([id, partitionIndexes]) => {
     const name = id === DEFAULT_TOPIC_ID ? DEFAULT_TOPIC : call.log.topicWithId(id)?.name;
     const isShown = name !== undefined && access?.allows(name) !== false;
-    return isShown ? [{ name, partitionIndexes }] : [];
+    if (!isShown) return [];
+    const topicId = call.version < TOPIC_IDS_SINCE ? undefined : call.topicIdOf(id);
+    return [{ name, topicId, partitionIndexes }];
   }).flat();
 }
 
 export async function describeGroups(
-  { groups }: RequestOf<typeof DESCRIBE_GROUPS>,
+  { groups, includeAuthorizedOperations }: RequestOf<typeof DESCRIBE_GROUPS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DESCRIBE_GROUPS>> {
   const unknown = { groupState: "Dead", protocolType: "", protocolData: "", members: [] };
@@ -398,14 +439,22 @@ export async function describeGroups(
   const { coordinator } = call;
   const described = await answerEach(new Set(groups), async (groupId) => {
     const errorCode = refusal === KAFKA_ERROR.none ? await errorAbout(groupId, call) : refusal;
-    const known = errorCode === KAFKA_ERROR.none ? coordinator.describe(groupId) : undefined;
-    return { errorCode, groupId, ...(known ?? unknown) };
+    if (errorCode !== KAFKA_ERROR.none) return { errorCode, groupId, ...unknown };
+    const known = coordinator.describe(groupId);
+    if (known === undefined && call.version >= NOT_FOUND_SINCE) {
+      const errorMessage = "there is no such group";
+      return { errorCode: GROUP_ERROR.groupNotFound, errorMessage, groupId, ...unknown };
+    }
+    const authorizedOperations = includeAuthorizedOperations
+      ? await groupOperations(groupId, call)
+      : undefined;
+    return { errorCode, groupId, ...(known ?? unknown), authorizedOperations };
   });
   return { groups: described };
 }
 
 export async function listGroups(
-  { statesFilter }: RequestOf<typeof LIST_GROUPS>,
+  { statesFilter, typesFilter }: RequestOf<typeof LIST_GROUPS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_GROUPS>> {
   const refusal = refusalOf(call);
@@ -414,13 +463,18 @@ export async function listGroups(
   // be missing, so clients must ask again.
   const errorCode = isElsewhere ? coordinatorOf(GROUP, call).errorCode : refusal;
   if (isElsewhere || errorCode !== KAFKA_ERROR.none) return { errorCode, groups: [] };
-  const states = new Set(statesFilter.map((state) => state.toLowerCase()));
+  const states = new Set(statesFilter.map((state) => state.trim().toLowerCase()));
+  if (typesFilter.length > 0 && !typesFilter.some((type) => type.toLowerCase() === CLASSIC)) {
+    return { errorCode, groups: [] };
+  }
   const { coordinator } = call;
   const isWanted = ({ groupId, groupState }: ListedGroup): boolean =>
     (states.size === 0 || states.has(groupState.toLowerCase())) &&
     coordinator.isListedFor(groupId, call.access());
   const { table } = coordinator;
-  const groups = await answerEach(coordinator.list(), (group) => (isWanted(group) ? [group] : []));
+  const groups = await answerEach(coordinator.list(), (group) =>
+    isWanted(group) ? [{ ...group, groupType: CLASSIC }] : [],
+  );
   // The list ends early when another server leads.
   return coordinator.table === table
     ? { errorCode, groups: groups.flat() }

@@ -49,6 +49,7 @@ import { listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
 import { initProducerId, produce } from "./produce.ts";
 import * as topics from "./topics.ts";
 import { saslAuthenticate, saslHandshake } from "./sasl.ts";
+import { identityError } from "./versions.ts";
 
 /** Writes the response, in steps between which other work can run. */
 export type WriteAnswer = (writer: WireWriter) => Generator<void, void>;
@@ -150,7 +151,7 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(FETCH, fetch, { isWaiting: true }),
     handler(LIST_OFFSETS, listOffsets),
     handler(METADATA, metadata, { answerBytes: sizes.metadata }),
-    handler(API_VERSIONS, () => supportedVersions(), { needsLogin: false }),
+    handler(API_VERSIONS, apiVersions, { needsLogin: false }),
     handler(SASL_HANDSHAKE, saslHandshake, { needsLogin: false }),
     handler(SASL_AUTHENTICATE, saslAuthenticate, { needsLogin: false }),
     handler(INIT_PRODUCER_ID, initProducerId),
@@ -167,7 +168,7 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(LIST_GROUPS, groups.listGroups, { answerBytes: sizes.listGroups }),
     handler(DELETE_GROUPS, groups.deleteGroups),
     handler(CREATE_TOPICS, topics.createTopics, { answerBytes: sizes.createTopics }),
-    handler(DELETE_TOPICS, deleteTopics),
+    handler(DELETE_TOPICS, deleteTopics, { answerBytes: sizes.deleteTopics }),
     handler(CREATE_PARTITIONS, topics.createPartitions),
     handler(DELETE_RECORDS, topics.deleteRecords),
     handler(DESCRIBE_CONFIGS, configs.describeConfigs, { answerBytes: sizes.describeConfigs }),
@@ -180,6 +181,14 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(DELETE_ACLS, cluster.deleteAcls),
   ].map((each) => [each.api.key, each]),
 );
+
+function apiVersions(
+  request: RequestOf<typeof API_VERSIONS>,
+  call: KafkaCall,
+): ResponseOf<typeof API_VERSIONS> {
+  const errorCode = identityError(request, call);
+  return errorCode === 0 ? supportedVersions() : { errorCode, apiKeys: [] };
+}
 
 export function supportedVersions(errorCode = 0): ResponseOf<typeof API_VERSIONS> {
   const apiKeys = [...HANDLERS.values()].map(({ api }) => ({

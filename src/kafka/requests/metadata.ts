@@ -1,10 +1,4 @@
-import {
-  DEFAULT_TOPIC,
-  encodeBatch,
-  GROUPS_TOPIC,
-  isTopicName,
-  ProglogError,
-} from "../../base/index.ts";
+import { DEFAULT_TOPIC, GROUPS_TOPIC, isTopicName } from "../../base/index.ts";
 import { NO_TOPIC_ID } from "../../server/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
@@ -14,6 +8,8 @@ import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { METADATA } from "../messages/index.ts";
 import { answerEach, topicNamed } from "./elements.ts";
+import { createMissing } from "./first-use.ts";
+import { clusterOperations, topicOperations } from "./operations.ts";
 
 type Response = ResponseOf<typeof METADATA>;
 type Topic = Response["topics"][number];
@@ -28,22 +24,31 @@ export async function metadata(
   const asked = isAll ? undefined : await askedFor(topics, call);
   if (asked !== undefined && allowAutoTopicCreation) await createMissing(asked.names, call);
   const { brokers } = call;
-  const answers =
-    asked === undefined
-      ? await allTopics(call, brokers)
-      : [...(await named(asked.names, call, brokers)), ...asked.refused];
-  if (call.access()?.allowsSomething === false) {
-    // Clients report a denial only if they have a server to send their requests to.
-    const own = brokerId(call.services.name);
-    const list = brokers.list.filter(({ nodeId }) => nodeId === own);
-    return { brokers: list, clusterId: brokers.clusterId, controllerId: own, topics: answers };
-  }
+  const found =
+    asked === undefined ? await allTopics(call, brokers) : await named(asked.names, call, brokers);
+  const described = request.includeTopicAuthorizedOperations
+    ? await withOperations(found, call)
+    : found;
+  // Clients report a denial only if they have a server to send their requests to.
+  const own = call.access()?.allowsSomething === false ? brokerId(call.services.name) : undefined;
   return {
-    brokers: brokers.list,
+    brokers: brokers.list.filter(({ nodeId }) => own === undefined || nodeId === own),
     clusterId: brokers.clusterId,
-    controllerId: brokers.leaderId,
-    topics: answers,
+    controllerId: own ?? brokers.leaderId,
+    topics: [...described, ...(asked?.refused ?? [])],
+    clusterAuthorizedOperations: request.includeClusterAuthorizedOperations
+      ? clusterOperations(call)
+      : undefined,
   };
+}
+
+function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topic[]> {
+  const operationsOf = topicOperations(call);
+  return answerEach(topics, (topic) =>
+    topic.name === null || topic.errorCode === KAFKA_ERROR.topicDenied
+      ? topic
+      : { ...topic, topicAuthorizedOperations: operationsOf(topic.name) },
+  );
 }
 
 interface Asked {
@@ -52,17 +57,18 @@ interface Asked {
   readonly refused: readonly Topic[];
 }
 
-/** The topics in a request, some of which can have only an id. */
+/** The topics in a request, each by its id if it has one: Java's client sends an empty name with it. */
 async function askedFor(
   topics: NonNullable<RequestOf<typeof METADATA>["topics"]>,
   call: KafkaCall,
 ): Promise<Asked> {
   const access = call.access();
   const found = await answerEach(topics, ({ topicId, name }): string | Topic => {
-    const known = name ?? call.topicWithId(topicId);
+    if (topicId === NO_TOPIC_ID && name !== null) return name;
+    const known = call.topicWithId(topicId);
     if (known === undefined) return unnamed(topicId, KAFKA_ERROR.unknownTopicId);
     // The client must not learn the name.
-    const isDenied = name === null && access !== undefined && !isAllowed(access, known);
+    const isDenied = access !== undefined && !isAllowed(access, known);
     return isDenied ? unnamed(topicId, KAFKA_ERROR.topicDenied) : known;
   });
   return {
@@ -73,43 +79,6 @@ async function askedFor(
 
 function unnamed(topicId: string, errorCode: number): Topic {
   return { errorCode, name: null, topicId, partitions: [] };
-}
-
-async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promise<void> {
-  const { createsTopics, observer } = call.services;
-  if (!createsTopics) return;
-  const access = call.access("Produce");
-  const isMissing = (name: string): boolean =>
-    call.known(name, 0) === undefined &&
-    isTopicName(name) &&
-    // Kafka's tools create these themselves, with settings that they depend on.
-    !name.startsWith("_") &&
-    access?.allows(name) !== false;
-  const wereMissing = await answerEach(names, async (name) => {
-    if (!isMissing(name)) return false;
-    try {
-      await createOnFirstUse(name, call);
-    } catch (error) {
-      const { code, message } = ProglogError.from(error);
-      if (code !== "OFFSET_MISMATCH") {
-        observer.log("warn", "kafka.topic-not-created", { code, reason: message });
-      }
-    }
-    return true;
-  });
-  if (!wereMissing.includes(true)) return;
-  // Another server may have decided, and this one may not have the entry yet.
-  await call.log.readBarrier(call.ending).catch(() => undefined);
-}
-
-/**
- * Creates a topic by an append for an offset that it cannot have, which fails with `OFFSET_MISMATCH`.
- * Unlike an operator's command, an append tells the leader to which subject's share the topic counts.
- */
-async function createOnFirstUse(topic: string, { log, origin }: KafkaCall): Promise<void> {
-  const to = { topic, partition: 0, create: true };
-  const batch = encodeBatch([{ value: null }], { nowMs: 0 });
-  await log.appendAll([{ to, batch, expectedOffset: Number.MAX_SAFE_INTEGER }], { origin });
 }
 
 function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): Promise<Topic[]> {

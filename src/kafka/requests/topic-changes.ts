@@ -12,7 +12,12 @@ export type GivenSettings = Readonly<Record<string, string | null>>;
 export function settingsOf(
   configs: readonly { readonly name: string; readonly value: string | null }[],
 ): GivenSettings {
-  return Object.fromEntries(configs.map(({ name, value }) => [name, value]));
+  // The log takes an empty value for a removal, and a space for an empty list.
+  const isEmptyPolicy = (name: string, value: string | null): boolean =>
+    name === "cleanup.policy" && value === "";
+  return Object.fromEntries(
+    configs.map(({ name, value }) => [name, isEmptyPolicy(name, value) ? " " : value]),
+  );
 }
 
 /** The settings for the log, where an empty value removes one. */

@@ -34,6 +34,7 @@ export async function createTopics(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof CREATE_TOPICS>> {
   const { voters } = call.brokers;
+  const { newTopics } = call.services;
   const shown = new ShownSettings();
   const created = await attemptEach(call, topics, async (topic) => {
     const { name, configs } = topic;
@@ -43,10 +44,10 @@ export async function createTopics(
     if (call.known(name, 0) !== undefined) {
       throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`);
     }
-    const partitions = partitionsOf(topic, voters);
+    const partitions = partitionsOf(topic, voters, newTopics.partitions);
     const empty = configs.find(({ value }) => value === null);
     if (empty !== undefined) throw refusal(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);
-    const given = settingsOf(configs);
+    const given = { ...newTopics.settings, ...settingsOf(configs) };
     checkSettings(given, voters.length);
     const settings = settingsForLog(given);
     if (!validateOnly)
@@ -54,7 +55,10 @@ export async function createTopics(
     const counts = { numPartitions: partitions, replicationFactor: voters.length };
     return shown.isFull
       ? { ...counts, configs: null, topicConfigErrorCode: KAFKA_ERROR.policyViolation }
-      : { ...counts, configs: shown.add(topicConfigs(settings, voters.length)) };
+      : {
+          ...counts,
+          configs: shown.add(topicConfigs({ ...settings, ...asSent(configs) }, voters.length)),
+        };
   });
   if (validateOnly) return { topics: created };
   // The client may ask this server for the topics next.
@@ -68,11 +72,16 @@ export async function createTopics(
   };
 }
 
+/** As in Kafka, the answer repeats the values in their spelling. */
+function asSent(configs: NewTopic["configs"]): Record<string, string> {
+  return Object.fromEntries(configs.map(({ name, value }) => [name, value ?? ""]));
+}
+
 /** The number of partitions. Throws unless the request states it and the replicas in one valid way. */
-function partitionsOf(topic: NewTopic, voters: readonly number[]): number {
+function partitionsOf(topic: NewTopic, voters: readonly number[], defaultCount: number): number {
   const { numPartitions, replicationFactor, assignments } = topic;
   if (assignments.length === 0) {
-    const count = numPartitions === DEFAULT ? 1 : numPartitions;
+    const count = numPartitions === DEFAULT ? defaultCount : numPartitions;
     checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(count));
     checkReplicationFactor(replicationFactor, voters.length);
     return count;
@@ -124,22 +133,39 @@ export async function deleteRecords(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof DELETE_RECORDS>> {
   const access = call.access();
-  const answers = await answerPartitions(topics, async ({ partitionIndex, offset }, { name }) => {
-    const log = call.partition(name, partitionIndex, access);
-    const refuse = (errorCode: number) => ({ partitionIndex, lowWatermark: -1, errorCode });
-    if (typeof log === "number") return refuse(log);
-    if (isKept(call, name)) return refuse(KAFKA_ERROR.policyViolation);
-    if (offset < END) return refuse(KAFKA_ERROR.offsetOutOfRange);
-    try {
-      const before = offset === END ? log.highWatermark : offset;
-      const request = { log: name, offset: before, partition: partitionIndex };
-      const { lowest } = await call.services.control.ask("DeleteBefore", request);
-      return { partitionIndex, lowWatermark: lowest, errorCode: KAFKA_ERROR.none };
-    } catch (error) {
-      return refuse(adminErrorOf(ProglogError.from(error)));
-    }
-  });
+  const answers = await answerPartitions(
+    lastOfEach(topics),
+    async ({ partitionIndex, offset }, { name }) => {
+      const log = call.partition(name, partitionIndex, access);
+      const refuse = (errorCode: number) => ({ partitionIndex, lowWatermark: -1, errorCode });
+      if (typeof log === "number") return refuse(log);
+      if (isKept(call, name)) return refuse(KAFKA_ERROR.policyViolation);
+      if (offset < END) return refuse(KAFKA_ERROR.offsetOutOfRange);
+      try {
+        const before = offset === END ? log.highWatermark : offset;
+        const request = { log: name, offset: before, partition: partitionIndex };
+        const { lowest } = await call.services.control.ask("DeleteBefore", request);
+        return { partitionIndex, lowWatermark: lowest, errorCode: KAFKA_ERROR.none };
+      } catch (error) {
+        return refuse(adminErrorOf(ProglogError.from(error)));
+      }
+    },
+  );
   return { topics: answers };
+}
+
+type Deletions = RequestOf<typeof DELETE_RECORDS>["topics"];
+
+/** As in Kafka, only the last offset of a repeated partition counts. An earlier one could delete more. */
+function lastOfEach(topics: Deletions): Deletions {
+  const byName = new Map<string, Map<number, Deletions[number]["partitions"][number]>>();
+  for (const { name, partitions } of topics) {
+    for (const partition of partitions) {
+      const byIndex = byName.get(name) ?? new Map<number, typeof partition>();
+      byName.set(name, byIndex.set(partition.partitionIndex, partition));
+    }
+  }
+  return Array.from(byName, ([name, byIndex]) => ({ name, partitions: [...byIndex.values()] }));
 }
 
 /**

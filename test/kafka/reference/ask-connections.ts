@@ -75,6 +75,27 @@ export async function askAboutCluster(interview: Interview): Promise<void> {
   });
   const cluster = { includeClusterAuthorizedOperations: false };
   await interview.askInAll("DescribeCluster", DESCRIBE_CLUSTER, cluster);
+  for (const [title, rest] of Object.entries({
+    "with permissions": { includeClusterAuthorizedOperations: true, includeFencedBrokers: true },
+    "of controllers": { endpointType: 2 },
+    "of an unknown kind": { endpointType: 9 },
+  })) {
+    await interview.ask(`DescribeCluster ${title}`, DESCRIBE_CLUSTER, 2, { ...cluster, ...rest });
+  }
+  const { clusterId, controllerId: nodeId } = await interview.prepare(DESCRIBE_CLUSTER, 2, cluster);
+  for (const [title, expected] of Object.entries({
+    "this server": { clusterId, nodeId },
+    "another cluster": { clusterId: "other", nodeId },
+    "another server": { clusterId, nodeId: nodeId + 1 },
+    "only a cluster": { clusterId },
+    "only a server": { nodeId },
+  })) {
+    const request = { clientSoftwareName: "test", clientSoftwareVersion: "1", ...expected };
+    await interview.keep(`ApiVersions that expects ${title}`, async (client) => {
+      const { errorCode, apiKeys } = await client.ask(API_VERSIONS, 5, request);
+      return { errorCode, isListed: apiKeys.length > 0 };
+    });
+  }
 
   const group = { key: "group", keyType: 0, coordinatorKeys: ["group", ""] };
   // Kafka creates the topic of committed offsets now.

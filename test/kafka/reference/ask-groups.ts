@@ -11,7 +11,7 @@ import {
   SYNC_GROUP,
 } from "../../../src/kafka/messages/index.ts";
 import type { Interview } from "./interview.ts";
-import { createTopic } from "./prepared.ts";
+import { createTopic, topicIdOf } from "./prepared.ts";
 
 /** Kafka's default for the text of a committed offset. */
 const TEXT_BYTES_MAX = 4_096;
@@ -31,9 +31,14 @@ const joining = (groupId: string, memberId = "", rest = {}): object => ({
   ...rest,
 });
 
-const committing = (groupId: string, memberId: string, generation: number, rest = {}): object => ({
+const committing = (
+  groupId: string,
+  memberId: string,
+  generation: number,
+  topicId?: string,
+): object => ({
   ...{ groupId, memberId, generationIdOrMemberEpoch: generation },
-  topics: [{ name: "owned", partitions: [{ ...OFFSET, ...rest }] }],
+  topics: [{ name: "owned", topicId, partitions: [OFFSET] }],
 });
 const OFFSET = { partitionIndex: 0, committedOffset: 5, committedMetadata: "text" };
 
@@ -45,6 +50,7 @@ const offsetsOf = (groupId: string, topics: readonly object[] | null): object =>
   ...{ groupId, topics, groups: [{ groupId, topics }] },
 });
 const SOME = [{ name: "owned", partitionIndexes: [0, 1, 7] }];
+const someOf = (topicId: string): object[] => SOME.map((topic) => ({ ...topic, topicId }));
 
 const offsetDeletion = (groupId: string, name = "owned"): object => ({
   ...{ groupId, topics: [{ name, partitions: [{ partitionIndex: 0 }] }] },
@@ -72,6 +78,7 @@ const syncing = ({ memberId, ...rest }: Member, more = {}): object => ({
 /** Requests about groups that do not exist. */
 export async function askAboutUnknownGroups(interview: Interview): Promise<void> {
   await createTopic(interview, "owned", 2);
+  const topicId = await topicIdOf(interview, "owned");
   const groupId = "unknown";
   const member = { groupId, memberId: "nobody", generationId: 3 };
   await interview.askInAll("Heartbeat to an unknown group", HEARTBEAT, member);
@@ -81,12 +88,12 @@ export async function askAboutUnknownGroups(interview: Interview): Promise<void>
     LEAVE_GROUP,
     leaving(groupId, "nobody"),
   );
-  const commit = committing(groupId, "nobody", 3);
+  const commit = committing(groupId, "nobody", 3, topicId);
   await interview.askInAll("OffsetCommit to an unknown group", OFFSET_COMMIT, commit);
   await interview.askInAll(
     "OffsetFetch from an unknown group",
     OFFSET_FETCH,
-    offsetsOf(groupId, SOME),
+    offsetsOf(groupId, someOf(topicId)),
   );
   await interview.ask(
     "OffsetFetch all of an unknown group",
@@ -153,7 +160,12 @@ export async function askAsMember(interview: Interview): Promise<void> {
 
   await askAboutGroup(interview, "with a member", member);
   await interview.askInAll("Heartbeat", HEARTBEAT, member);
-  await interview.askInAll("OffsetCommit", OFFSET_COMMIT, committing(groupId, memberId, 1));
+  const topicId = await topicIdOf(interview, "owned");
+  await interview.askInAll(
+    "OffsetCommit",
+    OFFSET_COMMIT,
+    committing(groupId, memberId, 1, topicId),
+  );
   const commit = (title: string, rest: object) => {
     const request = { ...committing(groupId, memberId, 1), ...rest };
     return interview.ask(`OffsetCommit ${title}`, OFFSET_COMMIT, 8, request);
@@ -169,7 +181,7 @@ export async function askAsMember(interview: Interview): Promise<void> {
   await commit("of a negative offset", toPartition({ partitionIndex: 1, committedOffset: -1 }));
   await commit("of nothing", { topics: [] });
   await commit("with an unknown instance id", { groupInstanceId: "i" });
-  await interview.askInAll("OffsetFetch", OFFSET_FETCH, offsetsOf(groupId, SOME));
+  await interview.askInAll("OffsetFetch", OFFSET_FETCH, offsetsOf(groupId, someOf(topicId)));
   await interview.ask("OffsetFetch of all topics", OFFSET_FETCH, 8, offsetsOf(groupId, null));
   const unknown = [{ name: "unknown", partitionIndexes: [0] }];
   await interview.ask(
@@ -240,7 +252,7 @@ async function askAboutGroup(interview: Interview, when: string, member: Member)
   await interview.ask(`DescribeGroups ${when}`, DESCRIBE_GROUPS, 5, groups);
   for (const states of [[], ["Stable"], ["empty"], ["Unknown"]]) {
     const title = `ListGroups in state ${states[0] ?? "any"} ${when}`;
-    await interview.ask(title, LIST_GROUPS, 4, { statesFilter: states });
+    await interview.ask(title, LIST_GROUPS, 5, { statesFilter: states });
   }
   // An empty group would be deleted.
   if (when === WITH_ID || when === AFTER_LAST) return;

@@ -14,7 +14,7 @@ import {
 } from "../../../src/kafka/messages/index.ts";
 import { deletion } from "./ask-records.ts";
 import type { Interview } from "./interview.ts";
-import { append, batchOf, createTopic } from "./prepared.ts";
+import { append, batchOf, createTopic, topicIdOf, UNKNOWN_TOPIC_ID } from "./prepared.ts";
 
 const TOPIC = 2;
 const BROKER = 4;
@@ -138,6 +138,21 @@ export async function askToChangeTopics(interview: Interview): Promise<void> {
   await createTopic(interview, "removed-twice");
   await askToRemove("one", "removed");
   await askToRemove("one topic twice", "removed-twice", "removed-twice");
+
+  const byId = (title: string, ...topics: readonly object[]) =>
+    interview.ask(`DeleteTopics ${title}`, DELETE_TOPICS, 6, { topics, timeoutMs: 10_000 });
+  const name = "removed-twice";
+  const topicId = await topicIdOf(interview, name);
+  await byId("without a topic");
+  await byId("with an unknown id", { topicId: UNKNOWN_TOPIC_ID });
+  await byId("with neither a name nor an id", {});
+  await byId("with a name and an id", { name, topicId });
+  await byId("one id twice", { topicId }, { topicId });
+  await byId("one topic by its name and by its id", { name }, { topicId });
+  await byId("by id", { topicId });
+  await createTopic(interview, name);
+  await byId("by the id of an earlier topic with its name", { topicId });
+  await byId("by name", { name });
 }
 
 export async function askAboutSettings(interview: Interview): Promise<void> {
@@ -189,6 +204,52 @@ export async function askAboutSettings(interview: Interview): Promise<void> {
     interview.ask(`AlterConfigs ${title}`, ALTER_CONFIGS, 2, request);
   await replace("of an unknown topic", change(TOPIC, "unknown", [policy]));
   await replace("to an invalid value", change(TOPIC, "set", [{ ...policy, value: "keep" }]));
+}
+
+/** Values in the forms that Kafka's types allow, and what a topic shows afterwards. */
+export async function askAboutSpellings(interview: Interview): Promise<void> {
+  const spellings: readonly (readonly [name: string, value: string])[] = [
+    ["retention.ms", "9223372036854775807"],
+    ["retention.ms", "9223372036854775808"],
+    ["retention.ms", " +007 "],
+    ["retention.ms", ""],
+    ["retention.bytes", "-5"],
+    ["max.message.bytes", "2147483647"],
+    ["cleanup.policy", " compact , delete"],
+    ["cleanup.policy", ""],
+    ["message.timestamp.type", "LogAppendTime"],
+    ["min.insync.replicas", "2"],
+    ["preallocate", "TRUE"],
+  ];
+  for (const [at, [setting, value]] of spellings.entries()) {
+    const configs = [{ name: setting, value }];
+    const topics = [{ name: `spelled${at}`, numPartitions: 1, replicationFactor: 1, configs }];
+    await interview.keep(`CreateTopics with ${setting}="${value}"`, async (client) => {
+      const [topic] = (await client.ask(CREATE_TOPICS, 7, { topics })).topics;
+      const shown = topic?.configs?.find(({ name }) => name === setting)?.value ?? null;
+      return { errorCode: topic?.errorCode, shown };
+    });
+  }
+
+  await createTopic(interview, "listed");
+  const resource = { resourceType: TOPIC, resourceName: "listed" };
+  const changes: readonly (readonly [operation: number, value: string, result: string])[] = [
+    [2, "compact,delete", "delete,compact"],
+    [3, "compact,delete", ""],
+    [2, "compact", "compact"],
+  ];
+  for (const [configOperation, value, result] of changes) {
+    const configs = [{ name: "cleanup.policy", value, configOperation }];
+    const request = { resources: [{ ...resource, configs }], validateOnly: false };
+    const title = `IncrementalAlterConfigs to the list "${result}"`;
+    const answer = await interview.ask(title, INCREMENTAL_ALTER_CONFIGS, 1, request);
+    if (answer?.responses[0]?.errorCode !== 0) continue;
+    // Kafka's broker learns of the change some time after the answer.
+    const shown = { resources: [{ ...resource, configurationKeys: ["cleanup.policy"] }] };
+    await interview.until(DESCRIBE_CONFIGS, 4, shown, ({ results }) => {
+      return results[0]?.configs[0]?.value === result;
+    });
+  }
 }
 
 export async function askAboutTools(interview: Interview): Promise<void> {

@@ -52,7 +52,11 @@ export function comparable(answers: ReadonlyMap<string, unknown>): Answers {
     return origin;
   };
   const convert = (value: unknown, name = ""): unknown => {
-    if (name === "configs" && (value as readonly unknown[]).length > SOME_SETTINGS_MAX) {
+    if (
+      name === "configs" &&
+      value !== null &&
+      (value as readonly unknown[]).length > SOME_SETTINGS_MAX
+    ) {
       return "all settings";
     }
     // Clients read both as an empty list.

@@ -12,6 +12,8 @@ export interface Reason {
 export const ANY = "any value";
 /** The name of a difference between whole answers. */
 const WHOLE = "answer";
+/** Instead of the name of a list: the values are its lengths. */
+const LENGTH = "length";
 
 interface Found {
   readonly question: string;
@@ -49,8 +51,12 @@ export function unexplained(
 }
 
 function explains(listed: Found, found: Found): boolean {
+  if (listed.question !== found.question) return false;
+  if (listed.field === LENGTH) {
+    const lengths = [found.kafka, found.proglog].map((list) => Array.isArray(list) && list.length);
+    return isEqual(lengths, [listed.kafka, listed.proglog]);
+  }
   return (
-    listed.question === found.question &&
     listed.field === found.field.split(".").at(-1) &&
     (listed.kafka === ANY || isEqual(listed.kafka, found.kafka)) &&
     (listed.proglog === ANY || isEqual(listed.proglog, found.proglog))

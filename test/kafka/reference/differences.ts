@@ -17,27 +17,15 @@ function versions(question: string, from: number, to: number): string[] {
   return Array.from({ length: to - from + 1 }, (_, n) => `${question} (version ${from + n})`);
 }
 
-const NO_PERMISSIONS = -2147483648;
-
 const CONNECTIONS: readonly Reason[] = [
   {
     reason: "There are no transactions, share groups, quotas, delegation tokens and inner APIs.",
-    differences: each(versions("ApiVersions", 0, 3), { others: [ANY, []] }),
+    differences: each(versions("ApiVersions", 0, 5), { others: [ANY, []] }),
   },
   {
     reason: "The names of clients are not used, so they are not checked.",
     differences: {
       "ApiVersions without a name of the client": { errorCode: [42, 0], missing: [ANY, []] },
-    },
-  },
-  {
-    reason: "Permissions are those of our access list, which Kafka's operations cannot express.",
-    differences: {
-      "Metadata with permissions": {
-        topicAuthorizedOperations: [ANY, NO_PERMISSIONS],
-        clusterAuthorizedOperations: [ANY, NO_PERMISSIONS],
-      },
-      "DescribeGroups with permissions": { authorizedOperations: [ANY, NO_PERMISSIONS] },
     },
   },
   {
@@ -49,10 +37,18 @@ const CONNECTIONS: readonly Reason[] = [
   },
   {
     reason: "The size of the disk is not told to clients.",
-    differences: each(["DescribeLogDirs (version 4)", "DescribeLogDirs of an unknown topic"], {
-      ...{ totalBytes: ["a size", null], usableBytes: ["a size", null] },
-    }),
+    differences: each(
+      [...versions("DescribeLogDirs", 4, 5), "DescribeLogDirs of an unknown topic"],
+      {
+        ...{ totalBytes: ["a size", null], usableBytes: ["a size", null] },
+      },
+    ),
   },
+];
+
+const WITH_TRANSACTIONAL_ID = [
+  "Produce a plain batch with the name of a transaction",
+  "Produce with an empty name of a transaction",
 ];
 
 const RECORDS: readonly Reason[] = [
@@ -116,7 +112,7 @@ const RECORDS: readonly Reason[] = [
         "Produce a batch after a gap",
         "Produce a higher epoch that does not begin with 0",
         "Produce the earlier epoch",
-        "Produce a plain batch with the name of a transaction",
+        ...WITH_TRANSACTIONAL_ID,
       ],
       { logStartOffset: [0, -1] },
     ),
@@ -126,9 +122,7 @@ const RECORDS: readonly Reason[] = [
     differences: {
       "InitProducerId for transactions": { errorCode: [16, 53] },
       "Produce a transactional batch": { errorCode: [19, 53] },
-      "Produce a plain batch with the name of a transaction": {
-        ...{ errorCode: [0, 53], baseOffset: [ANY, -1] },
-      },
+      ...each(WITH_TRANSACTIONAL_ID, { errorCode: [0, 53], baseOffset: [ANY, -1] }),
     },
   },
   {
@@ -165,4 +159,77 @@ const TOPICS: readonly Reason[] = [
   },
 ];
 
-export const REASONS: readonly Reason[] = [...CONNECTIONS, ...RECORDS, ...TOPICS];
+const ODD_END = {
+  partitionIndex: 0,
+  errorCode: 0,
+  timestamp: -1,
+  offset: 3,
+  leaderEpoch: "an epoch",
+};
+const ODD_COMMIT = {
+  partitionIndex: 0,
+  committedOffset: 3,
+  committedLeaderEpoch: -1,
+  metadata: "text",
+  errorCode: 0,
+};
+
+const UNUSUAL: readonly Reason[] = [
+  {
+    reason: "A repeated name gets one answer, so that a short request cannot get a long one.",
+    differences: {
+      "DescribeConfigs of one topic twice": { length: [2, 1] },
+      "DescribeGroups with one name twice": { length: [2, 1] },
+      "FindCoordinator of one group twice": { length: [2, 1] },
+      "OffsetFetch of one group twice": { length: [2, 1] },
+      "OffsetFetch of one partition twice": {
+        partitions: [[ODD_COMMIT, ODD_COMMIT], [ODD_COMMIT]],
+      },
+    },
+  },
+  {
+    reason:
+      "Answers about records have the topics and partitions of the request, as it lists them.",
+    differences: {
+      "Fetch one partition twice": { length: [1, 2] },
+      "ListOffsets of one partition twice": { partitions: [ANY, [ODD_END, ODD_END]] },
+      ...each(["Fetch no partition of a topic", "Produce to no partition"], {
+        responses: [[], ANY],
+      }),
+      ...each(["ListOffsets of no partition", "OffsetCommit of no partition"], {
+        topics: [[], ANY],
+      }),
+    },
+  },
+  {
+    reason: "A negative limit counts as 0. Kafka fails with an unknown error.",
+    differences: each(["Fetch with maxBytes -1", "Fetch -1 bytes of a partition"], {
+      errorCode: [-1, 0],
+      highWatermark: [-1, 3],
+      lastStableOffset: [-1, 3],
+      logStartOffset: [-1, 0],
+      records: [[], ["0 to 1: 2"]],
+    }),
+  },
+  {
+    reason: "An empty name is a name like any other, except for the group of a member.",
+    differences: {
+      "OffsetDelete without a name of the group": { errorCode: [24, 0], topics: [[], ANY] },
+      "JoinGroup with a protocol without a name": { protocolName: [null, ""] },
+    },
+  },
+  {
+    reason: "The name of a group has at most 8,000 characters.",
+    differences: {
+      "OffsetCommit to a group with a name of 9,000 characters": { errorCode: [0, 24] },
+    },
+  },
+  {
+    reason: "A topic cannot ask for more copies than there are servers.",
+    differences: {
+      'CreateTopics with min.insync.replicas="2"': { errorCode: [0, 40], shown: ["2", null] },
+    },
+  },
+];
+
+export const REASONS: readonly Reason[] = [...CONNECTIONS, ...RECORDS, ...TOPICS, ...UNUSUAL];

@@ -8,10 +8,17 @@ import {
 import { askAsProducer, askForOffsets, askToFetch, askToProduce } from "./ask-records.ts";
 import {
   askAboutSettings,
+  askAboutSpellings,
   askAboutTools,
   askToChangeTopics,
   askToCreateTopics,
 } from "./ask-topics.ts";
+import {
+  askAboutOddGroups,
+  askAboutOddRecords,
+  askAboutOddTopics,
+  askWithOddBytes,
+} from "./ask-unusual.ts";
 import { Interview } from "./interview.ts";
 import type { Answers } from "./interview.ts";
 
@@ -29,7 +36,12 @@ const PARTS: readonly ((interview: Interview) => Promise<void>)[] = [
   askToCreateTopics,
   askToChangeTopics,
   askAboutSettings,
+  askAboutSpellings,
   askAboutTools,
+  askWithOddBytes,
+  askAboutOddRecords,
+  askAboutOddTopics,
+  askAboutOddGroups,
   askToCreateOnFirstUse,
 ];
 

@@ -1,0 +1,60 @@
+/** Topics that are created because a client asks for them. */
+import { encodeBatch, isTopicName, ProglogError } from "../../base/index.ts";
+import type { KafkaCall } from "../call.ts";
+import { answerEach } from "./elements.ts";
+
+/** Creates the topics that do not exist, if the server does that, and if the client may produce to them. */
+export async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promise<void> {
+  if (!call.services.createsTopics) return;
+  const access = call.access("Produce");
+  const isMissing = (name: string): boolean =>
+    call.known(name, 0) === undefined &&
+    isTopicName(name) &&
+    // Kafka's tools create these themselves, with settings that they depend on.
+    !name.startsWith("_") &&
+    access?.allows(name) !== false;
+  const wereMissing = await answerEach(names, async (name) => {
+    if (!isMissing(name)) return false;
+    await create(name, call).catch((error: unknown) => report(ProglogError.from(error), call));
+    return true;
+  });
+  if (!wereMissing.includes(true)) return;
+  // Another server may have decided, and this one may not have the entry yet.
+  await call.log.readBarrier(call.ending).catch(() => undefined);
+}
+
+async function create(name: string, call: KafkaCall): Promise<void> {
+  const { control, newTopics } = call.services;
+  const { partitions, settings } = newTopics;
+  if (partitions === 1 && Object.keys(settings).length === 0) return createByAppend(name, call);
+  try {
+    // In one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
+    await control.ask("CreateTopic", { name, partitions, settings }, call.access("Produce"));
+  } catch (caught) {
+    const error = ProglogError.from(caught);
+    if (error.code !== "RESOURCE_EXHAUSTED") throw error;
+    // The reserve of a full table has room only for topics with one partition and no settings.
+    await createByAppend(name, call);
+    const reason = `"${name}" has one partition and no retention: ${error.message}`;
+    call.services.observer.log("warn", "kafka.topic-not-created", { code: error.code, reason });
+  }
+}
+
+/**
+ * Creates a topic by an append for an offset that it cannot have, which fails with `OFFSET_MISMATCH`. An
+ * append tells the leader to which subject's share the topic counts, and may use the reserve.
+ */
+async function createByAppend(topic: string, { log, origin }: KafkaCall): Promise<void> {
+  const to = { topic, partition: 0, create: true };
+  const batch = encodeBatch([{ value: null }], { nowMs: 0 });
+  try {
+    await log.appendAll([{ to, batch, expectedOffset: Number.MAX_SAFE_INTEGER }], { origin });
+  } catch (error) {
+    if (ProglogError.from(error).code !== "OFFSET_MISMATCH") throw error;
+  }
+}
+
+function report({ code, message }: ProglogError, call: KafkaCall): void {
+  if (code === "TOPIC_EXISTS") return;
+  call.services.observer.log("warn", "kafka.topic-not-created", { code, reason: message });
+}

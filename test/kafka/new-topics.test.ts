@@ -1,0 +1,67 @@
+/** The partitions and the retention of topics that Kafka's clients create. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { CREATE_TOPICS, DESCRIBE_CONFIGS, METADATA } from "../../src/kafka/messages/index.ts";
+import { startTestServer } from "../../src/testing/index.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+
+const RESOURCE = { topic: 2, broker: 4 };
+const settings = {
+  kafkaTopicPartitions: 3,
+  kafkaTopicRetentionMs: 60_000,
+  kafkaTopicRetentionBytes: 4_096,
+};
+
+async function valuesOf(
+  client: KafkaClient,
+  resourceType: number,
+  resourceName: string,
+  configurationKeys: readonly string[] = ["retention.bytes", "retention.ms"],
+): Promise<unknown[]> {
+  const resources = [{ resourceType, resourceName, configurationKeys }];
+  const { results } = await client.ask(DESCRIBE_CONFIGS, 4, { resources });
+  const configs = results[0]?.configs ?? [];
+  return configurationKeys.map((key) => configs.find(({ name }) => name === key)?.value);
+}
+
+test("all clients that ask for a new topic at once see it with the server's defaults", async (t) => {
+  await using server = await startTestServer({ settings });
+  const clients = await Promise.all([1, 2, 3].map(() => KafkaClient.open(server.kafka)));
+  t.after(() => clients.forEach((client) => client[Symbol.dispose]()));
+  const request = { topics: [{ name: "orders" }], allowAutoTopicCreation: true };
+  const answers = await Promise.all(clients.map((client) => client.ask(METADATA, 12, request)));
+  assert.deepEqual(
+    answers.map(({ topics }) => topics[0]?.partitions.length),
+    [3, 3, 3],
+  );
+  using client = await KafkaClient.open(server.kafka);
+  assert.deepEqual(await valuesOf(client, RESOURCE.topic, "orders"), ["4096", "60000"]);
+  const broker = String(answers[0]?.controllerId);
+  const keys = ["num.partitions", "log.retention.bytes", "log.retention.ms"];
+  assert.deepEqual(await valuesOf(client, RESOURCE.broker, broker, keys), ["3", "4096", "60000"]);
+});
+
+test("CreateTopics gets the defaults for what it does not state", async () => {
+  await using server = await startTestServer({ settings });
+  using client = await KafkaClient.open(server.kafka);
+  const configs = [{ name: "retention.ms", value: "-1" }];
+  const { topics } = await client.ask(CREATE_TOPICS, 7, {
+    topics: [
+      { name: "plain", numPartitions: -1, replicationFactor: -1 },
+      { name: "own", numPartitions: 2, replicationFactor: -1, configs },
+    ],
+  });
+  assert.deepEqual(
+    topics.map(({ numPartitions }) => numPartitions),
+    [3, 2],
+  );
+  assert.deepEqual(await valuesOf(client, RESOURCE.topic, "plain"), ["4096", "60000"]);
+  assert.deepEqual(await valuesOf(client, RESOURCE.topic, "own"), ["4096", "-1"]);
+});
+
+test("a topic cannot have 0 partitions by default", async () => {
+  await assert.rejects(startTestServer({ settings: { kafkaTopicPartitions: 0 } }), {
+    code: "CONFIGURATION",
+    message: /is not a number from 1 to 1024/,
+  });
+});
