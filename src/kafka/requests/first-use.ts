@@ -29,7 +29,7 @@ async function create(name: string, call: KafkaCall): Promise<void> {
   if (partitions === 1 && Object.keys(settings).length === 0) return createByAppend(name, call);
   try {
     // In one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
-    await control.ask("CreateTopic", { name, partitions, settings }, call.access("Produce"));
+    await control.ask("CreateTopic", { name, partitions, settings });
   } catch (caught) {
     const error = ProglogError.from(caught);
     if (error.code !== "RESOURCE_EXHAUSTED") throw error;

@@ -186,6 +186,25 @@ export async function askForOffsets(interview: Interview): Promise<void> {
   await ask("at a time of an empty partition", at(0, { partitionIndex: 1 }));
   await ask("at the largest time, which version 7 adds", at(-3));
   await ask("at an unknown special time", at(-99));
+  for (const time of [-3, -4, -5, -6]) await ask(`at the special time ${time}`, at(time), 11);
+  await ask("at the largest time of an empty partition", at(-3, { partitionIndex: 1 }), 11);
+
+  await createTopic(interview, "unordered");
+  // sarama before 1.45.1 leaves the newest time of a batch out.
+  const withoutNewest = changed(batchOf(3, FIRST_MS + 10_000), (copy) => copy.fill(0xff, 35, 43));
+  await append(interview, "unordered", batchOf(1), withoutNewest, batchOf(2));
+  await ask("at the largest time, which is not the last", at(-3, {}, "unordered"), 11);
+  await ask("in a batch without its newest time", at(FIRST_MS + 11_000, {}, "unordered"));
+
+  const configs = [{ name: "message.timestamp.type", value: "LogAppendTime" }];
+  await createTopic(interview, "stamped", 1, configs);
+  await interview.keep("Produce to a topic with LogAppendTime", async (client) => {
+    const { responses } = await client.ask(PRODUCE, 9, produceTo("stamped", batchOf(3)));
+    const appendedAt = responses[0]?.partitionResponses[0]?.logAppendTimeMs;
+    const { topics } = await client.ask(LIST_OFFSETS, 11, at(FIRST_MS + 1_000, {}, "stamped"));
+    const { offset, timestamp } = topics[0]?.partitions[0] ?? {};
+    return { offset, hasAppendTime: timestamp === appendedAt };
+  });
   await ask("of an unknown topic", at(-1, {}, "unknown"));
   await ask("of an unknown partition", at(-1, { partitionIndex: 7 }));
   await ask("with an unknown epoch", at(-1, { currentLeaderEpoch: UNKNOWN_EPOCH }));
