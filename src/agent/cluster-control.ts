@@ -203,7 +203,11 @@ export class AgentControl implements ClusterControl {
       await changeOrTimeout(replica, () => replica.isLeading || !replica.decides, this.#clock);
       if (!replica.isLeading) throw replica.notLeader();
       if (!READS.has(name)) {
-        observer.log("info", "cluster.control", { method: name, ...loggable(request) });
+        observer.log("info", "cluster.control", {
+          method: name,
+          subject: access?.caller.subject,
+          ...loggable(request),
+        });
       }
     }
     switch (name) {

@@ -10,7 +10,9 @@ test("requests and answers about consumer groups are decoded as they were encode
     const request = { prefix: "a", after, limit: 7, log };
     assert.deepEqual(ListGroups.decodeRequest(ListGroups.encodeRequest(request)), request);
   }
-  const groups = [{ name: "", state: "Empty", members: 0, lagRecords: 2 ** 53 - 1 }];
+  const groups = [
+    { name: "", state: "Empty", members: 0, lagRecords: 2 ** 53 - 1, owner: "shop", sizeBytes: 55 },
+  ];
   const page = { groups, more: true };
   assert.deepEqual(ListGroups.decodeResponse(ListGroups.encodeResponse(page)), page);
 

@@ -21,6 +21,10 @@ export interface GroupSummary {
   readonly members: number;
   /** The sum over all partitions with a committed offset or a member. */
   readonly lagRecords: number;
+  /** The subject in whose share the group is; empty if clients have no names, or if it is not known yet. */
+  readonly owner: string;
+  /** Its size in that share. */
+  readonly sizeBytes: number;
 }
 
 export interface GroupPage {
@@ -74,7 +78,8 @@ export interface ResetGroupRequest {
   readonly topic: string;
   /** Default: all partitions of the topic. */
   readonly partition?: number | undefined;
-  readonly to: GroupPosition;
+  /** `none` deletes the committed offsets, and the answer has no partitions. */
+  readonly to: GroupPosition | "none";
 }
 
 export interface ResetPartition {
@@ -128,9 +133,13 @@ export const CONSUMER_GROUP_CODECS: Codecs = {
       const { groups, more } = decode(wire.ListGroupsResponseSchema, bytes);
       return {
         more,
-        groups: groups.map(({ name, state, members, lagRecords }) => ({
-          ...{ name, state, members },
+        groups: groups.map(({ name, state, members, lagRecords, owner, sizeBytes }) => ({
+          name,
+          state,
+          members,
           lagRecords: safe(lagRecords, "lag_records"),
+          owner,
+          sizeBytes,
         })),
       };
     },
@@ -224,7 +233,8 @@ function nullable(value: bigint | undefined, name: string): number | null {
   return value === undefined ? null : safe(value, name);
 }
 
-function positionToWire(to: GroupPosition) {
+function positionToWire(to: ResetGroupRequest["to"]) {
+  if (to === "none") return { case: "position", value: wire.GroupPosition.NONE } as const;
   if (to === "start") return { case: "position", value: wire.GroupPosition.START } as const;
   if (to === "end") return { case: "position", value: wire.GroupPosition.END } as const;
   const number = Number(to);
@@ -236,7 +246,7 @@ function positionToWire(to: GroupPosition) {
   return { case: "timestampMs", value: BigInt(Math.max(0, number)) } as const;
 }
 
-function positionFromWire(to: wire.ResetGroupRequest["to"]): GroupPosition {
+function positionFromWire(to: wire.ResetGroupRequest["to"]): ResetGroupRequest["to"] {
   switch (to.case) {
     case "offset":
       return safe(to.value, "offset");
@@ -245,6 +255,7 @@ function positionFromWire(to: wire.ResetGroupRequest["to"]): GroupPosition {
     case "position":
       if (to.value === wire.GroupPosition.START) return "start";
       if (to.value === wire.GroupPosition.END) return "end";
+      if (to.value === wire.GroupPosition.NONE) return "none";
       break;
     case undefined:
   }

@@ -262,6 +262,15 @@ describe("a permission for some topic", () => {
   }
 });
 
+test("a client without the action for any topic is not told that default is missing", async () => {
+  const policy = await changing("p, alice, orders, consume, allow", DENY_MODEL);
+  const refusal = new AuthorizedCaller(client("alice"), "peer:1", policy).refusalEverywhere(
+    PRODUCE,
+    "default",
+  );
+  assert.equal(refusal?.message, "alice not permitted to produce to any topic");
+});
+
 describe("the lines about one topic", () => {
   const callerOf = async (lines: string, model: string) =>
     new AuthorizedCaller(client("ops"), "peer:1", await changing(lines, model));

@@ -77,7 +77,8 @@ export class AuthorizedCaller {
     const isAllowed = this.#ask(actions, (policy, subject, action) =>
       policy.allowsSomewhere(subject, action),
     );
-    return isAllowed === true ? undefined : refusal;
+    if (isAllowed !== false) return isAllowed === true ? undefined : refusal;
+    return this.#notPermitted(actions, "any topic");
   }
 
   /**
@@ -120,9 +121,13 @@ export class AuthorizedCaller {
     if (answer === undefined) {
       return refused("PERMISSION_DENIED", `the access list cannot decide about ${subject}`);
     }
-    // The book's sentence, with `*` for the log. If lines can deny, the message names the log.
-    const named = this.#policy.value.isAllowOnly ? ANY_LOG : log;
-    const sentence = `${subject} not permitted to ${actions.join(" or ")} to ${named}`;
+    return this.#notPermitted(actions, log);
+  }
+
+  /** The book's sentence, with `*` for the log. If lines can deny, the message names the log. */
+  #notPermitted(actions: readonly Action[], log: string): ProglogError {
+    const named = this.#policy?.value.isAllowOnly === false ? log : ANY_LOG;
+    const sentence = `${this.identity.subject} not permitted to ${actions.join(" or ")} to ${named}`;
     return refused("PERMISSION_DENIED", sentence);
   }
 

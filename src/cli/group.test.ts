@@ -26,10 +26,13 @@ test("the commands about groups, from the list to the deletion", async () => {
     assert.equal(code, 0, stderr);
     return stdout;
   };
-  assert.equal(await run("list"), "group    state  members  lag\nreaders  Empty        0    2\n");
+  assert.equal(
+    await run("list"),
+    "group    state  members  lag  bytes  owner\nreaders  Empty        0    2     55  -\n",
+  );
   assert.equal(
     await run("list", "read", "--json"),
-    '{"name":"readers","state":"Empty","members":0,"lag_records":2}\n',
+    '{"name":"readers","state":"Empty","members":0,"lag_records":2,"owner":"","size_bytes":55}\n',
   );
   assert.match(
     await run("list", "other"),

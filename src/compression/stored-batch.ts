@@ -86,7 +86,7 @@ function withOffsets(cause: ProglogError, batch: Uint8Array): ProglogError {
   const offsets = to - from === 1 ? `offset ${from}` : `offsets ${from} to ${to - 1}`;
   const message =
     `${offsets} cannot be read: ${cause.message}. Continue at offset ${to}, or erase the whole ` +
-    `batch: proglog cluster erase ${from} ${to}, with its --topic and --partition`;
+    `batch: proglog cluster erase ${from} ${to} --topic <its topic> --partition <its partition>`;
   const details = { ...cause.details, from_offset: String(from), to_offset: String(to) };
   return new ProglogError(cause.code, message, { cause, details });
 }

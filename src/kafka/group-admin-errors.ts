@@ -49,6 +49,14 @@ function groupInUse(name: string, hasPort: boolean): ProglogError {
   );
 }
 
+export function withoutOffsets(name: string, topic: string): ProglogError {
+  const text = `the consumer group ${quoted(name)} has no committed offsets there: see proglog group describe`;
+  return new ProglogError("INVALID_ARGUMENT", text, {
+    details: { group: shortened(name), topic },
+    notAppended: true,
+  });
+}
+
 /** This server cannot answer, and nothing was changed. */
 export function notCoordinating(): ProglogError {
   const text = "this server does not lead the cluster, or has not read the consumer groups: retry";
@@ -62,6 +70,7 @@ export function errorOf(code: number, name: string, hasPort: boolean): ProglogEr
       return undefined;
     case GROUP_ERROR.unknownMember:
     case GROUP_ERROR.groupNotEmpty:
+    case GROUP_ERROR.subscribedToTopic:
       return groupInUse(name, hasPort);
     case GROUP_ERROR.groupDenied:
       return new ProglogError(

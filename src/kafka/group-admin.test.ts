@@ -75,7 +75,10 @@ test("describe has the members, and the lag counts the readable records that are
   ]);
   assert.equal(group.lagRecords, 3);
   const { groups, more } = await cluster.ask("ListGroups", { prefix: "", limit: 0 });
-  assert.deepEqual(groups, [{ name: "readers", state: "Stable", members: 1, lagRecords: 3 }]);
+  const sizeBytes = groups[0]?.sizeBytes;
+  assert.deepEqual(groups, [
+    { name: "readers", state: "Stable", members: 1, lagRecords: 3, owner: "", sizeBytes },
+  ]);
   assert.equal(more, false);
 
   await cluster.ask("DeleteBefore", { log: "orders", partition: 0, offset: 2 });
@@ -209,7 +212,9 @@ test("a server without a Kafka port manages the stored groups", async () => {
     ]);
     assert.deepEqual(reset.partitions, [{ partition: 0, oldOffset: 0, newOffset: 1 }]);
     const { groups } = await cluster.ask("ListGroups", { prefix: "", limit: 0 });
-    assert.deepEqual(groups, [{ name: "one", state: "Empty", members: 0, lagRecords: 0 }]);
+    assert.deepEqual(groups, [
+      { name: "one", state: "Empty", members: 0, lagRecords: 0, owner: "", sizeBytes: 51 },
+    ]);
   } finally {
     rmSync(dataDir, { recursive: true });
   }

@@ -11,7 +11,7 @@ import { firstAtTime } from "../server/index.ts";
 import type { CallAccess, ClusterCommitLog, CommitLog, GroupControl } from "../server/index.ts";
 import type { GroupClient } from "./coordinator.ts";
 import type { GroupAccess, LoadedGroups } from "./group-admin-access.ts";
-import { errorOf, notCoordinating, unknownGroup } from "./group-admin-errors.ts";
+import { errorOf, notCoordinating, unknownGroup, withoutOffsets } from "./group-admin-errors.ts";
 import { byText, Firsts } from "./group-admin-firsts.ts";
 import { positionOf, ProgressReader } from "./group-admin-partitions.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
@@ -65,7 +65,14 @@ export class GroupAdmin implements GroupControl {
         const members = coordinator.describe(name)?.members.length ?? 0;
         let lagRecords = 0;
         await progress.forEach(name, (each) => (lagRecords += each.lagRecords));
-        groups.push({ name, state, members, lagRecords });
+        groups.push({
+          name,
+          state,
+          members,
+          lagRecords,
+          owner: table.owner(name),
+          sizeBytes: table.bytesOf(name),
+        });
       }
       // The groups of a coordinator that was deposed meanwhile are incomplete.
       if (coordinator.table !== table) throw notCoordinating();
@@ -111,6 +118,7 @@ export class GroupAdmin implements GroupControl {
     access?: CallAccess,
   ): Promise<Answered<"reset">> {
     access?.check(topic);
+    if (to === "none") return this.#deleteOffsets({ group, topic, partition }, access);
     return this.#withGroup(group, access, async ({ coordinator, table }) => {
       const partitions: Reset[] = [];
       const offsets: CommittedPartition[] = [];
@@ -132,6 +140,30 @@ export class GroupAdmin implements GroupControl {
       );
       this.#throwError(errorCodes.find((code) => code !== 0) ?? 0, group);
       return { partitions };
+    });
+  }
+
+  #deleteOffsets(
+    { group, topic, partition }: Omit<Asked<"reset">, "to">,
+    access: CallAccess | undefined,
+  ): Promise<Answered<"reset">> {
+    return this.#withGroup(group, access, async ({ coordinator, table }) => {
+      const partitions = partitionsOf(this.#log, topic, partition)
+        .map(([number, log]) => ({
+          topic,
+          topicId: log.topicEpoch ?? DEFAULT_TOPIC_ID,
+          partition: number,
+        }))
+        .filter((each) => table.offset(group, each) !== undefined);
+      if (partitions.length === 0) throw withoutOffsets(group, topic);
+      const request = { kind: "deleteOffsets", partitions } as const;
+      const { errorCode, errorCodes } = await coordinator.handle<"deleteOffsets">(
+        group,
+        request,
+        clientOf(access),
+      );
+      this.#throwError([errorCode, ...errorCodes].find((code) => code !== 0) ?? 0, group);
+      return { partitions: [] };
     });
   }
 
@@ -223,7 +255,7 @@ function* namesOf(log: ClusterCommitLog): Generator<string> {
 /** The offset of a position, as for a consumer that begins there. */
 async function offsetAt(
   log: CommitLog,
-  to: Asked<"reset">["to"],
+  to: Exclude<Asked<"reset">["to"], "none">,
   { topic, partition }: { readonly topic: string; readonly partition: number },
 ): Promise<number> {
   if (to === "start") return log.lowestOffset;

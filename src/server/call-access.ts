@@ -47,6 +47,9 @@ export interface AccessContext {
   report(decision: Decision): void;
 }
 
+/** In the log, for a caller that may use no topic. */
+const ANY_TOPIC = "*";
+
 const NOBODY: Caller = {
   subject: "",
   peer: "",
@@ -96,10 +99,9 @@ export class CallAccess {
    */
   refusalAtStart(): ProglogError | undefined {
     const error = this.#refusalEverywhere();
-    // Health checks are frequent, and topics and groups are logged when they are known.
-    if (error !== undefined || this.#permission?.scope === "cluster") {
-      this.#report("denied", DEFAULT_TOPIC, error);
-    }
+    // Health checks are frequent, and allowed topics and groups are logged when they are known.
+    if (this.#permission?.scope === "cluster") this.#report("denied", DEFAULT_TOPIC, error);
+    else if (error !== undefined) this.#report("denied", ANY_TOPIC, error);
     return error;
   }
 
@@ -160,7 +162,7 @@ export class CallAccess {
       obstacle &&
       (this.#refusalEverywhere() ??
         denied(`${this.caller.subject} not permitted to use the consumer group ${name}: ${why}`));
-    this.#report("denied", obstacle?.topic ?? DEFAULT_TOPIC, error, group);
+    this.#report("denied", obstacle?.topic ?? ANY_TOPIC, error, group);
     return error;
   }
 
@@ -200,7 +202,7 @@ export class CallAccess {
     if (scope === "cluster") return caller.refusal(actions, DEFAULT_TOPIC);
     const error = caller.refusalEverywhere(actions, DEFAULT_TOPIC);
     if (error === undefined || operators.length === 0) return error;
-    if (scope === "group") return caller.refusal(operators, DEFAULT_TOPIC);
+    if (scope === "group") return this.#has(operators) ? undefined : error;
     return caller.refusalEverywhere(operators, DEFAULT_TOPIC) && error;
   }
 

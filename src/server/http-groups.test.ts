@@ -18,7 +18,9 @@ const DETAILS: ControlMethods["DescribeGroup"]["response"] = {
 
 const ANSWERS: Readonly<Record<string, unknown>> = {
   ListGroups: {
-    groups: [{ name: ODD_NAME, state: "Empty", members: 0, lagRecords: 2 }],
+    groups: [
+      { name: ODD_NAME, state: "Empty", members: 0, lagRecords: 2, owner: "shop", sizeBytes: 55 },
+    ],
     more: true,
   },
   DescribeGroup: DETAILS,
@@ -56,7 +58,16 @@ describe("the routes about consumer groups", () => {
     const after = new URLSearchParams({ after: ODD_NAME, prefix: "a/", limit: "7" }).toString();
     const listed = await server.get(`/v1/groups?${after}`);
     assert.deepEqual(listed.json, {
-      groups: [{ name: ODD_NAME, state: "Empty", members: 0, lag_records: 2 }],
+      groups: [
+        {
+          name: ODD_NAME,
+          state: "Empty",
+          members: 0,
+          lag_records: 2,
+          owner: "shop",
+          size_bytes: 55,
+        },
+      ],
       more: true,
     });
     assert.deepEqual(asked, [

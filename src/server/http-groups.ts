@@ -39,9 +39,13 @@ export async function listGroups(context: GatewayContext, exchange: Exchange): P
     exchange.access,
   );
   exchange.json(200, {
-    groups: groups.map(({ name, state, members, lagRecords }) => ({
-      ...{ name, state, members },
+    groups: groups.map(({ name, state, members, lagRecords, owner, sizeBytes }) => ({
+      name,
+      state,
+      members,
       lag_records: lagRecords,
+      owner,
+      size_bytes: sizeBytes,
     })),
     more,
   });
@@ -70,12 +74,13 @@ export async function resetGroup(context: GatewayContext, exchange: Exchange): P
   const control = controlIn(context);
   const body = await readFields(context, exchange, OF_RESET);
   const partition = fieldOf(body, "partition");
+  const to = fieldOf(body, "to");
   const request = {
     group: textIn(body, "group"),
     topic: textIn(body, "topic"),
     partition:
       partition === undefined ? undefined : asWholeNumber(partition, "partition", UINT32_MAX),
-    to: readPosition(fieldOf(body, "to"), "to"),
+    to: to === "none" ? ("none" as const) : readPosition(to, "to"),
   };
   // From now on, only the control knows whether something was changed.
   exchange.proposed = true;

@@ -22,8 +22,13 @@ const groups = {
       type: "array",
       items: {
         type: "object",
-        required: ["name", "state", "members", "lag_records"],
-        properties: { ...groupFields, members: { description: "Their number.", ...WHOLE } },
+        required: ["name", "state", "members", "lag_records", "owner", "size_bytes"],
+        properties: {
+          ...groupFields,
+          members: { description: "Their number.", ...WHOLE },
+          owner: { description: "The subject in whose share it is, if known.", type: "string" },
+          size_bytes: { description: "Its size in that share.", ...WHOLE },
+        },
       },
     },
     more: { type: "boolean", description: "There are more groups after the last one." },
@@ -81,7 +86,8 @@ const resetGroupRequest = {
     topic: { type: "string" },
     partition: { description: "Default: all partitions of the topic.", ...ref("WholeNumber") },
     to: {
-      description: "`start`, `end`, an offset, or a time such as 2026-01-31T12:00:00Z.",
+      description:
+        "`start`, `end`, an offset, or a time such as 2026-01-31T12:00:00Z. `none` deletes the offsets.",
       oneOf: [WHOLE, { type: "string" }],
     },
   },

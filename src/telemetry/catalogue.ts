@@ -91,7 +91,11 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   counter("log_segments_mended_total", "Damaged segments repaired from other replicas."),
   gauge("producers", "Registered idempotent producers."),
-  gauge("table_used_ratio", "Used part of a table that all clients share, from 0 to 1.", ["table"]),
+  gauge(
+    "table_used_ratio",
+    "Used part of a shared table, from 0 to 1. For groups: of the largest subject's share.",
+    ["table"],
+  ),
   gauge("topics", "Topics besides `default`."),
   gauge("topic_partitions", "Partitions of all these topics."),
   gauge("topic_lowest_offset", "The lowest offset that can be read.", TOPIC),

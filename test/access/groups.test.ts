@@ -136,6 +136,25 @@ test("clients of different topics", async (t) => {
     assert.equal(await commit(bob, "former", "salaries"), 0);
   });
 
+  await t.test(
+    "an administrator gives a group back by deleting the offsets of another topic",
+    async () => {
+      await commit(alice, "digest", "news");
+      await root.control("ResetGroup", { group: "digest", topic: "salaries", to: "start" });
+      assert.equal(await commit(alice, "digest", "news"), GROUP_DENIED);
+      const request = { group: "digest", topic: "salaries", to: "none" };
+      assert.equal((await root.http("POST /v1/groups/reset", request)).status, 200);
+      assert.match(
+        (await root.control("ResetGroup", request)).text,
+        /has no committed offsets there/,
+      );
+      assert.match(
+        (await alice.http("GET /v1/groups?prefix=digest")).text,
+        /"owner":"alice","size_bytes":54/,
+      );
+    },
+  );
+
   await t.test("a pattern is not enough to read the topic of all groups", async () => {
     const partitions = [{ partition: 0, fetchOffset: 0, partitionMaxBytes: 1 }];
     const fetch = {

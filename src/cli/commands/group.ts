@@ -9,7 +9,7 @@ import type { OperatorOptions } from "../operator.ts";
 import type { Context, Run } from "../run.ts";
 import { table } from "../table.ts";
 
-const GROUP_HEADINGS = ["group", "state", "members", "lag"];
+const GROUP_HEADINGS = ["group", "state", "members", "lag", "bytes", "owner"];
 const MEMBER_HEADINGS = ["member", "client id", "host"];
 const PARTITION_HEADINGS = ["topic", "partition", "committed", "end", "lag", "member"];
 const RESET_HEADINGS = ["topic", "partition", "old offset", "new offset"];
@@ -22,8 +22,8 @@ export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
     "\n--address can name any server of the cluster: it asks the leader.\n" +
-      "With an access list, these commands need the permission administer, or consume for each topic of\n" +
-      "the group. For list and describe, monitor is enough.",
+      "With an access list, these commands need the permission consume for each topic of the group, or\n" +
+      "administer for default. For list and describe, monitor is enough.",
   );
   const add = (
     usage: string,
@@ -99,12 +99,21 @@ export function define(command: Command, run: Run): void {
   add(
     "delete",
     "delete a group without members, with its committed offsets",
-    async ({ signal, json, out }, cluster, _options, group) => {
-      await cluster.ask("DeleteGroup", { group }, { signal });
-      if (json) out.json({ deleted: group });
-      else out.line(`${printable(group)} was deleted`);
+    async ({ signal, json, out }, cluster, { topic }, group) => {
+      if (topic === undefined) await cluster.ask("DeleteGroup", { group }, { signal });
+      // A server of 0.2.0 would ignore a topic in DeleteGroup, and delete all offsets.
+      else await cluster.ask("ResetGroup", { group, topic, to: "none" }, { signal });
+      if (json) out.json({ deleted: group, topic });
+      else if (topic === undefined) out.line(`${printable(group)} was deleted`);
+      else out.line(`the offsets of ${printable(group)} for ${topic} were deleted`);
     },
-  ).argument("<group>", "name of the group");
+  )
+    .argument("<group>", "name of the group")
+    .option(
+      "-t, --topic <name>",
+      "delete only the offsets of this topic, to which no member may subscribe",
+      topicName,
+    );
 }
 
 /** Prints one JSON object for each group, or a table. */
@@ -137,8 +146,8 @@ async function* groupsOf(
   }
 }
 
-function rowOf({ name, state, members, lagRecords }: GroupSummary): string[] {
-  return [name, state, String(members), String(lagRecords)];
+function rowOf({ name, state, members, lagRecords, sizeBytes, owner }: GroupSummary): string[] {
+  return [name, state, String(members), String(lagRecords), String(sizeBytes), owner || NONE];
 }
 
 function described(details: GroupDetails): string {
