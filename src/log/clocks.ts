@@ -14,6 +14,12 @@ export function nextAppendedAt(clockMs: number, lastMs: number): number {
   return isLastWrong ? clockMs : Math.max(clockMs, lastMs);
 }
 
+/** Times from `from` up to but not including `to`, in ms since 1970. */
+export interface TimeRange {
+  readonly from: number;
+  readonly to: number;
+}
+
 type Timed = Pick<Segment, "end">;
 
 /**
@@ -58,10 +64,13 @@ export class SegmentAges {
    * Entries from this time on are older than `limitMs` if they were appended before `to`. None are
    * while the wall clock is not trusted. `latestMs` is the timestamp of the last entry.
    */
-  olderThan(latestMs: number, nowMs: number, limitMs: number): { from: number; to: number } {
+  olderThan(latestMs: number, nowMs: number, limitMs: number): TimeRange {
     const isPlausible = nowMs - latestMs <= limits.clockErrorMsMin;
     const isKnown = isPlausible && this.#trusts(latestMs, limitMs);
-    return { from: latestMs - limits.clockErrorMsMin, to: isKnown ? nowMs - limitMs : -Infinity };
+    const yearAgoMs = latestMs - limits.clockErrorMsMin;
+    // With a limit of years, records are kept for that long, so their times are plausible.
+    const from = Math.min(yearAgoMs, Math.max(limits.clockMsMin, yearAgoMs - limitMs));
+    return { from, to: isKnown ? nowMs - limitMs : -Infinity };
   }
 
   #trusts(latestMs: number, limitMs: number): boolean {

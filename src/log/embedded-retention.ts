@@ -3,6 +3,7 @@ import type { EmbeddedWriter } from "./embedded-writer.ts";
 import { encodeLogStart } from "./log-start.ts";
 import type { LogStart } from "./log-start.ts";
 import { encodeRemovals, encodeTopicChange } from "./topic-entry.ts";
+import type { Removal } from "./topic-entry.ts";
 import { emptiedTopics, isEmptied } from "./topic-retention.ts";
 
 /** Deletes old records of an embedded log, by its options and by the settings of its topics. */
@@ -74,16 +75,31 @@ export class EmbeddedRetention {
       }
       const start = log.planRetention(clock.now(), log.syncedIndex);
       if (start !== undefined) await this.startAt(start);
+      await this.#expire();
     }
     if (log.topics.size > 0) await this.freeSegments();
+  }
+
+  /** Deletes the records of `default` that are too old in a segment that is still needed. */
+  async #expire(): Promise<void> {
+    const { log, clock } = this.#writer;
+    if (log.planRetention(clock.now(), log.syncedIndex) !== undefined) return;
+    const offset = await log.planExpiry(clock.now(), log.syncedIndex);
+    if (offset !== undefined) await this.startAt(log.logStartAt(offset));
+  }
+
+  async #remove(removals: readonly Removal[]): Promise<void> {
+    if (removals.length === 0) return;
+    this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals));
+    await this.#writer.sync();
   }
 
   /** Removes the records of topics that their settings do not keep, and then empty topics. */
   async #removeFromTopics(): Promise<void> {
     const { log, clock } = this.#writer;
     if (log.topics.size === 0) return;
-    const removals = await log.planTopicRemovals(clock.now());
-    if (removals.length > 0) this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals));
+    await this.#remove(await log.planTopicRemovals(clock.now()));
+    await this.#remove(await log.planBatchRemovals(clock.now(), () => !this.#writer.isClosed));
     for (const topic of await emptiedTopics(log.topics)) {
       // Records may have been appended meanwhile.
       if (log.topics.withId(topic.id) !== topic || !isEmptied(topic)) continue;

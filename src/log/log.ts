@@ -9,6 +9,7 @@ import {
 } from "../base/index.ts";
 import type { Entry, ReclaimStatus } from "../base/index.ts";
 import { Appender } from "./appender.ts";
+import { BatchRetention, expiredEnd } from "./batch-retention.ts";
 import { SegmentAges } from "./clocks.ts";
 import { CommittedTopics } from "./committed-topics.ts";
 import type { Control } from "./control.ts";
@@ -80,6 +81,7 @@ export class Log implements AsyncDisposable {
   readonly #committed = new CommittedTopics(() => this.#tail.clear());
   readonly #topicReader: TopicReader;
   readonly #topicRetention: TopicRetention;
+  readonly #batchRetention: BatchRetention;
   #start: LogStart;
   #repaired: Segment | undefined;
   /**
@@ -107,6 +109,7 @@ export class Log implements AsyncDisposable {
     this.#reader = new Reader(this.#segments, this.#tail);
     this.#topicReader = new TopicReader(this.#segments);
     this.#topicRetention = new TopicRetention(this.#segments, this.#committed);
+    this.#batchRetention = new BatchRetention(this.#segments, this.#committed);
     this.#committed.restore(state.topics.encode(), found.end.index - 1);
     this.#space = new SpaceGuard(options);
     this.#scrub = new Scrub(options, this.#segments, this.#repairLock);
@@ -527,6 +530,31 @@ export class Log implements AsyncDisposable {
       agesMs: (limitMs) => this.#ages.of(this.#segments.all, nowMs, limitMs),
       olderThan: (limitMs) => this.#ages.olderThan(lastAppendedAt, nowMs, limitMs),
     });
+  }
+
+  /**
+   * The same inside segments. It reads records, so call it only to carry it out, and after the removals
+   * of `planTopicRemovals` are committed.
+   */
+  planBatchRemovals(nowMs: number, mayContinue: () => boolean = () => true): Promise<Removal[]> {
+    const olderThan = (limitMs: number) =>
+      this.#ages.olderThan(this.lastAppendedAt, nowMs, limitMs);
+    return this.#batchRetention.planRemovals({ olderThan, mayContinue });
+  }
+
+  /**
+   * The lowest offset of `default` by its retention time, within the segment of the present one, so
+   * that a pass deletes no more than `planRetention` allows. Undefined if it stays.
+   */
+  async planExpiry(
+    nowMs: number,
+    commitIndex: number = this.commitIndex,
+  ): Promise<number | undefined> {
+    const { retentionMs } = this.control.logStart;
+    if (retentionMs === 0) return undefined;
+    const old = this.#ages.olderThan(this.lastAppendedAt, nowMs, retentionMs);
+    const limitOffset = this.#segments.forOffset(this.lowestOffset)?.end.offset ?? 0;
+    return expiredEnd(this, old, { retentionMs, limitOffset, commitIndex });
   }
 
   /** The removal of all records of a partition below an offset. */

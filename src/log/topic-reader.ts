@@ -24,7 +24,13 @@ import type { ReadBatchesOptions } from "./reader.ts";
 import type { SegmentList } from "./segment-list.ts";
 import type { Segment } from "./segment.ts";
 import type { TailCache } from "./tail-cache.ts";
-import { offsetsOf, PART_HEAD_BYTES, partsOf, readPartHead } from "./topic-entry.ts";
+import {
+  formerPartBytes,
+  offsetsOf,
+  PART_HEAD_BYTES,
+  partsOf,
+  readPartHead,
+} from "./topic-entry.ts";
 import type { PartitionId } from "./topic-entry.ts";
 import type { Partition, TopicRow } from "./topic-table.ts";
 
@@ -37,11 +43,18 @@ const RUN_BYTES_MAX = 256 * 1024;
 /** Runs of rows that are read concurrently. */
 const RUNS_MAX = 8;
 
-interface FoundBatch {
+export interface FoundBatch {
   readonly from: number;
   readonly to: number;
   readonly appendedAt: number;
   readonly batch: Uint8Array;
+  /** Its size when it was appended. */
+  readonly formerBytes: number;
+}
+
+interface TopicReadOptions extends ReadBatchesOptions {
+  /** Gets the sizes of reads from the disk, which include batches of other partitions. */
+  readonly onRead?: ((bytes: number) => void) | undefined;
 }
 
 /**
@@ -63,7 +76,7 @@ export class TopicReader {
    * `DATA_LOSS` if the batch is damaged, and `OFFSET_OUT_OF_RANGE` if it was before the first
    * segment.
    */
-  async read(id: PartitionId, offset: number, options: ReadBatchesOptions): Promise<FoundBatch[]> {
+  async read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
     if (offset >= options.limitOffset) return [];
     const found = new Found(offset, options);
     let segment = await this.segmentWith(id, offset);
@@ -159,6 +172,7 @@ async function lastThat(
 /** Collects consecutive batches. */
 class Found {
   readonly batches: FoundBatch[] = [];
+  readonly onRead: TopicReadOptions["onRead"];
   readonly #maxBytes: number;
   readonly #limitOffset: number;
   #bytes = 0;
@@ -168,7 +182,8 @@ class Found {
   #gapEnd: number | undefined;
   #removedTo: number | undefined;
 
-  constructor(offset: number, { maxBytes, limitOffset }: ReadBatchesOptions) {
+  constructor(offset: number, { maxBytes, limitOffset, onRead }: TopicReadOptions) {
+    this.onRead = onRead;
     this.#maxBytes = maxBytes;
     this.#limitOffset = limitOffset;
     this.#next = offset;
@@ -255,7 +270,7 @@ async function readSegment(segment: Segment, id: PartitionId, found: Found): Pro
     const rows = await segment.partRows(id, before, ROWS_MAX);
     for (let at = 0; at < rows.length;) {
       const runs = runsOf(wantedOf(rows.slice(at), found)).slice(0, RUNS_MAX);
-      const reads = runs.map((run) => readRun(segment, run, id));
+      const reads = runs.map((run) => readRun(segment, run, id, found));
       for (const { batches, isDamaged } of await Promise.all(reads)) {
         for (const batch of batches) if (!found.take(batch)) return;
         if (!isDamaged) continue;
@@ -299,7 +314,10 @@ async function scanWhole(segment: Segment, id: PartitionId, found: Found): Promi
 function batchesIn(payload: Uint8Array, id: PartitionId, appendedAt: number): FoundBatch[] {
   return partsOf(payload)
     .filter(({ topicId, partition }) => topicId === id.topicId && partition === id.partition)
-    .map(({ batch }) => ({ ...offsetsOf(batch), appendedAt, batch }));
+    .map((part) => {
+      const { from, to } = offsetsOf(part.batch);
+      return { from, to, appendedAt, batch: part.batch, formerBytes: formerPartBytes(part) };
+    });
 }
 
 /** Rows that are read together. */
@@ -339,10 +357,16 @@ interface RunRead {
 }
 
 /** The batches of a partition that belong to these rows, up to the first damaged frame. */
-function readRun(segment: Segment, run: readonly PartRow[], id: PartitionId): Promise<RunRead> {
+function readRun(
+  segment: Segment,
+  run: readonly PartRow[],
+  id: PartitionId,
+  { onRead }: Found,
+): Promise<RunRead> {
   const first = (run[0] as PartRow).position;
   const last = (run.at(-1) as PartRow).position;
   const chunkBytes = 2 * limits.indexIntervalBytes;
+  onRead?.(last - first + chunkBytes);
   return segment.withFile(async (file) => {
     const { sizeBytes } = segment;
     const window = new FileWindow(file, sizeBytes, chunkBytes);

@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { isDeletedWhenEmpty, limits, retentionOf } from "../base/index.ts";
+import type { TimeRange } from "./clocks.ts";
 import type { CommittedTopics } from "./committed-topics.ts";
 import type { SegmentList } from "./segment-list.ts";
 import type { Segment } from "./segment.ts";
@@ -186,7 +187,7 @@ export interface TopicAges {
   /** The ages of all closed segments, oldest first. */
   readonly agesMs: (limitMs: number) => readonly number[];
   /** The times of entries that are older than the limit. */
-  readonly olderThan: (limitMs: number) => { readonly from: number; readonly to: number };
+  readonly olderThan: (limitMs: number) => TimeRange;
 }
 
 function removalOfAll({ topicId, partition, nextOffset, appendedBytes }: Partition): Removal {

@@ -52,6 +52,8 @@ export type ReplicaLog = Pick<
   | "nextOffset"
   | "offsetAtTime"
   | "partition"
+  | "planBatchRemovals"
+  | "planExpiry"
   | "planRetention"
   | "planTopicRemovals"
   | "prefixMarker"

@@ -1,7 +1,7 @@
 import { limits, ProglogError } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { emptiedTopics, encodeRemovals } from "../log/index.ts";
-import type { Erasure, LogStart, Partition } from "../log/index.ts";
+import type { Erasure, LogStart, Partition, Removal } from "../log/index.ts";
 import type { Appends } from "./appends.ts";
 import type { ReplicaLog } from "./ports.ts";
 
@@ -79,9 +79,9 @@ export class Retention {
     if (this.#log.committedTopics.table.size === 0) return;
     const removals = await this.#log.planTopicRemovals(this.#clock.now());
     if (!this.#appends.isLeading) return;
-    if (removals.length > 0) {
-      await this.#appends.propose({ kind: "removal", payload: encodeRemovals(removals) }, {});
-    }
+    await this.#remove(removals);
+    const mayContinue = (): boolean => this.#cancel !== undefined && this.#appends.isLeading;
+    await this.#remove(await this.#log.planBatchRemovals(this.#clock.now(), mayContinue));
     for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
       await this.#appends.changeTopic({ kind: "delete", name, ifEmptyId: id });
     }
@@ -89,8 +89,26 @@ export class Retention {
 
   /** Removes the records of a topic's partition below `offset`. */
   async removeBefore(partition: Partition, offset: number): Promise<void> {
-    const removal = await this.#log.removalBefore(partition, offset);
-    await this.#appends.propose({ kind: "removal", payload: encodeRemovals([removal]) }, {});
+    await this.#remove([await this.#log.removalBefore(partition, offset)]);
+  }
+
+  async #remove(removals: readonly Removal[]): Promise<void> {
+    if (removals.length === 0) return;
+    await this.#appends.propose({ kind: "removal", payload: encodeRemovals(removals) }, {});
+  }
+
+  /** Deletes the records of `default` that are too old in a segment that is still needed. */
+  async #expire(): Promise<void> {
+    const { retentionMs } = this.#log.control.logStart;
+    const offset = await this.#log.planExpiry(this.#clock.now());
+    if (offset === undefined) return;
+    const plan = (): LogStart => {
+      const present = this.#log.control.logStart;
+      // An operator may have changed the rule meanwhile.
+      const isDue = present.retentionMs === retentionMs && offset > present.offset;
+      return isDue ? this.#log.logStartAt(offset) : present;
+    };
+    await this.#appends.propose({ kind: "logStart", plan }, {});
   }
 
   /** Erases the content of records. */
@@ -115,6 +133,7 @@ export class Retention {
       // leader needs it.
       if (planned() === undefined || !this.#appends.isLeading) this.#trimMore();
       else await this.#appends.propose({ kind: "logStart", plan }, {});
+      if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       await this.#removeFromTopics();
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;

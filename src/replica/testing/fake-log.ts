@@ -258,6 +258,14 @@ export class FakeLog implements ReplicaLog {
     return Promise.resolve([]);
   }
 
+  planBatchRemovals(): Promise<never[]> {
+    return Promise.resolve([]);
+  }
+
+  planExpiry(): Promise<undefined> {
+    return Promise.resolve(undefined);
+  }
+
   removalBefore(): Promise<never> {
     return Promise.reject(new Error("this log removes no records of topics"));
   }
