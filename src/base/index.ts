@@ -86,7 +86,6 @@ export { TableUsage } from "./table-usage.ts";
 export * from "./text.ts";
 export * from "./topic.ts";
 export {
-  allowsDeletion,
   checkTopicSettings,
   hasAppendTimes,
   isDeletedWhenEmpty,

@@ -8,8 +8,8 @@ export interface TopicRetentionRule {
   readonly retentionBytes: number;
 }
 
-/** As in Kafka, records are deleted only if `cleanup.policy` includes `delete`, which is the default. */
-export function allowsDeletion(settings: TopicSettings): boolean {
+/** As in Kafka, retention applies only if `cleanup.policy` includes `delete`, which is the default. */
+function allowsDeletion(settings: TopicSettings): boolean {
   return settings["cleanup.policy"]?.includes("delete") ?? true;
 }
 

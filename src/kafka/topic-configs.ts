@@ -124,8 +124,6 @@ export function configProblem(
   if (known === undefined) return `there is no setting "${name}" of a topic`;
   const problem = known.problem(value.trim());
   if (problem !== undefined) return `${name} cannot be "${value}": ${problem}`;
-  // The log would remove the setting, and then delete records.
-  if (name === "cleanup.policy" && value === "") return "cleanup.policy cannot be empty";
   if (name !== "min.insync.replicas") return undefined;
   const count = Number(value);
   if (count >= 1 && count <= votersCount) return undefined;
