@@ -13,7 +13,7 @@ import kafkajs from "kafkajs";
 import { commandExists, skipUnless } from "../../support/require.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { installClient, programsFor } from "../kafka-clients/install.ts";
-import type { KafkaClientName, KafkaMemberName } from "../kafka-clients/install.ts";
+import type { KafkaClientName, KafkaFirstName } from "../kafka-clients/install.ts";
 
 export type Codec = "none" | "gzip" | "snappy" | "lz4" | "zstd";
 /** Bytes as text with one character for each, so that differences can be read. */
@@ -72,7 +72,7 @@ export interface KafkaReader {
 export type AnyClientName = KafkaClientName | "kcat";
 
 /** The options of a test that needs these clients. */
-export function needsClients(...names: readonly (AnyClientName | KafkaMemberName)[]): {
+export function needsClients(...names: readonly (AnyClientName | KafkaFirstName)[]): {
   skip?: string;
 } {
   const programs = names.flatMap((name) => (name === "kcat" ? [name] : programsFor(name)));
@@ -206,7 +206,7 @@ function ofKcat({ partition, offset, ts: time, key, payload, headers = [] }: Kca
   return withBytes(record, (text) => Buffer.from(text).toString("latin1"));
 }
 
-async function runKcat(args: readonly string[], input = Buffer.alloc(0)): Promise<string> {
+export async function runKcat(args: readonly string[], input = Buffer.alloc(0)): Promise<string> {
   return await new Promise((resolve, reject) => {
     const options = { timeout: 60_000, maxBuffer: 1 << 28 };
     const child = execFile("kcat", args, options, (error, stdout, stderr) => {

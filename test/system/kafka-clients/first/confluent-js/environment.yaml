@@ -1,0 +1,4 @@
+channels:
+  - conda-forge
+dependencies:
+  - librdkafka=2.14.1
