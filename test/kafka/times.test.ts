@@ -25,6 +25,7 @@ import {
 } from "../../src/kafka/messages/index.ts";
 import { startTestServer } from "../../src/testing/index.ts";
 import type { TestServer } from "../../src/testing/index.ts";
+import { compressed, packed } from "../support/compressed.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 
 const ENCODERS = { none: (block: Uint8Array) => block, gzip: gzipSync, lz4: encodeLz4 } as const;
@@ -142,6 +143,20 @@ describe("the times of records", () => {
     for (const ms of [1, aheadMs, 2]) await produce("ahead", batchOf([ms], "none"));
     assert.deepEqual(await find("ahead", aheadMs - 1), [1, aheadMs]);
     assert.deepEqual(await find("ahead", -3), [1, aheadMs]);
+  });
+
+  test("a large batch is searched too, and an unreadable one counts as a whole", async () => {
+    await create("large");
+    const value = Buffer.alloc(800_000);
+    const records = [10, 20, 30].map((timestampMs) => ({ value, timestampMs }));
+    await produce("large", claiming(-1, packed(records, "zstd")));
+    await produce(
+      "large",
+      compressed(batchOf([40, 50], "none"), Buffer.from("no lz4"), BATCH_CODEC.lz4),
+    );
+    assert.deepEqual(await find("large", 15), [1, 20]);
+    assert.deepEqual(await find("large", 45), [3, 50]);
+    assert.deepEqual(await find("large", 51), [-1, -1]);
   });
 
   test("each special time needs its version", async () => {
