@@ -1,4 +1,4 @@
-import { BATCH_OVERHEAD_BYTES, BatchBuilder, recordSize } from "../base/index.ts";
+import { BATCH_OVERHEAD_BYTES, BatchBuilder, hasAppendTimes, recordSize } from "../base/index.ts";
 import type { AppendAnswer, AppendOptions, RecordInput } from "../base/index.ts";
 import type { CommitLog } from "./commit-log.ts";
 
@@ -32,6 +32,8 @@ async function appendEncoded(
   const nowMs = Date.now();
   builder.add(record, nowMs);
   const answer = await log.appendBatch(builder.finish({ stamp }), rest);
+  const topic = answer.topicEpoch === undefined ? undefined : log.topicWithId?.(answer.topicEpoch);
+  if (topic !== undefined && hasAppendTimes(topic.settings)) return answer;
   // The server assigned the time of a duplicate at the first attempt, shortly after that time.
   const timestampMs = record.timestampMs || (answer.duplicate ? answer.timestampMs : nowMs);
   return { ...answer, timestampMs };

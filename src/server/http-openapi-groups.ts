@@ -9,7 +9,7 @@ const groupFields = {
   name: { type: "string" },
   state: { type: "string", description: "In Kafka's words, such as `Stable` or `Empty`." },
   lag_records: {
-    description: "The records after the committed offsets, over all partitions.",
+    description: "The readable records that are not committed, over all partitions.",
     ...WHOLE,
   },
 } as const;
@@ -57,7 +57,10 @@ const groupPartition = {
       ...nullableOffset,
     },
     end: { description: "One past the highest committed record of the partition.", ...WHOLE },
-    lag_records: { description: "`end` minus `committed`.", ...nullableOffset },
+    lag_records: {
+      description: "The readable records from `committed` on; all of them if it is null.",
+      ...nullableOffset,
+    },
     member: { description: "The id of the member that has the partition.", ...nullableText },
   },
 };

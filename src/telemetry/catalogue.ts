@@ -104,7 +104,7 @@ export const DEFINITIONS: readonly Definition[] = [
 
   gauge(
     "consumer_group_lag_records",
-    "On the leader: records after the committed offsets of a consumer group, by topic.",
+    "On the leader: readable records that a consumer group has not committed, by topic.",
     // Only the pairs with the largest lag have one.
     ["group", "topic"],
   ),

@@ -135,6 +135,10 @@ describe("the times of records", () => {
     const { offset, timestampMs } = await topic.produce({ value: "v", timestampMs: 2 });
     assert.ok(timestampMs >= beforeMs);
     assert.equal((await topic.read(offset)).timestampMs, timestampMs);
+    // The server encodes a record with many headers before it appends it.
+    const headers = Array.from({ length: 5 }, () => ({ key: "k", value: "v" }));
+    const encoded = await topic.produce({ value: "v", timestampMs: 2, headers });
+    assert.equal((await topic.read(encoded.offset)).timestampMs, encoded.timestampMs);
   });
 
   test("a time far after the append is found in a small partition", async () => {
