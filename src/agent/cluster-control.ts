@@ -81,7 +81,7 @@ const CHECKED = "Checked";
 interface ForwardedCall {
   readonly name: ControlMethodName | typeof DEPART;
   readonly request: Buffer;
-  /** The client, if the leader must check its permission. */
+  /** The client, if the leader must check its permission, or count a topic to it. */
   readonly caller?: Pick<Caller, "subject" | "peer"> | undefined;
 }
 
@@ -156,8 +156,9 @@ export class AgentControl implements ClusterControl {
     if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
     const { encodeRequest, decodeResponse } = CONTROL_CODECS[name];
     const log = topicOf(request) ?? "";
-    const caller =
-      OF_GROUPS.has(name) && access?.allowsAllGroups === false ? access.caller : undefined;
+    const { creator = "" } = request as { readonly creator?: string | undefined };
+    const named = creator === "" ? undefined : { subject: creator, peer: "" };
+    const caller = OF_GROUPS.has(name) && access?.allowsAllGroups === false ? access.caller : named;
     const payload = encodeForwardedCall({
       name,
       request: encodeRequest({ ...request, log }),
@@ -188,7 +189,9 @@ export class AgentControl implements ClusterControl {
     const access =
       caller &&
       gate?.accessOf(gate.callerAt(caller.subject, caller.peer), permissionOfMethod(path), path);
-    return encodeResponse((await this.#decide(name, decodeRequest(request), access)) as never);
+    const decoded = decodeRequest(request);
+    const asked = name === "CreateTopic" ? { ...decoded, creator: caller?.subject } : decoded;
+    return encodeResponse((await this.#decide(name, asked, access)) as never);
   }
 
   async #decide<Name extends ControlMethodName>(

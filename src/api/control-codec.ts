@@ -75,7 +75,11 @@ export interface ControlMethods extends ConsumerGroupMethods {
     readonly request: { readonly name: string; readonly force: boolean };
     readonly response: Nothing;
   };
-  CreateTopic: { readonly request: TopicSettingsRequest; readonly response: Nothing };
+  /** `creator`: the subject whose first use creates the topic. It is not encoded, so clients cannot set it. */
+  CreateTopic: {
+    readonly request: TopicSettingsRequest & { readonly creator?: string | undefined };
+    readonly response: Nothing;
+  };
   SetTopic: { readonly request: TopicSettingsRequest; readonly response: Nothing };
   DeleteTopic: { readonly request: { readonly name: string }; readonly response: Nothing };
   /** Of the topic `log`. */

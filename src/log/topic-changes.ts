@@ -20,6 +20,8 @@ export type TopicRequest =
       readonly partitions?: number | undefined;
       /** For `set`: these settings change, and an empty value removes one. A space is an empty list. */
       readonly settings?: TopicSettings | undefined;
+      /** The subject to which a topic counts that is created on first use. */
+      readonly creator?: string | undefined;
     }
   | {
       readonly kind: "delete";

@@ -90,6 +90,8 @@ export class TopicRules {
     // Deleting must always be possible, because it makes room.
     if (change !== undefined && change.kind !== "delete") this.checkAllowed();
     if (change?.kind === "delete") this.#parts.creators.deleted(request.name);
+    const creator = request.kind === "create" ? ownerOf(request.creator) : "";
+    if (creator !== "") this.#parts.creators.created(request.name, creator);
     return change;
   }
 

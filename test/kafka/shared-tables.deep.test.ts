@@ -25,7 +25,7 @@ const USERS = ["root", "alice", "bob"] as const;
 const TIMED_OUT = 7;
 
 /** Starts a server, and returns a client of each user, and the subjects that warnings name. */
-async function start(t: TestContext) {
+async function start(t: TestContext, kafkaTopicPartitions = 1) {
   const made = await credentials();
   const folder = makeFolder(t);
   const kafkaUsersFile = join(folder, "users");
@@ -41,6 +41,7 @@ async function start(t: TestContext) {
     kafkaUsersFile,
     kafkaPort: "auto",
     kafkaCreateTopics: true,
+    kafkaTopicPartitions,
   } as const;
   const agent = await startServer(t, settings, { observer: { ...silentObserver, log } });
   const login = async (name: string): Promise<KafkaClient> => {
@@ -90,18 +91,23 @@ test("the idempotent producers of one user do not stop those of another", async 
   }
 });
 
-test("a user that creates topics on first use leaves room for those of another", async (t) => {
-  const { root, alice, bob } = await start(t);
-  await createTopics(
-    root,
-    Array.from({ length: 96 }, (_, at) => `large${at}`),
-  );
-  const create = async (client: KafkaClient, prefix: string, length: number): Promise<number> => {
-    const topics = Array.from({ length }, (_, at) => ({ name: `${prefix}${at}` }));
-    const answer = await client.ask(METADATA, 4, { topics, allowAutoTopicCreation: true });
-    return answer.topics.filter(({ errorCode }) => errorCode === 0).length;
-  };
-  // 1,696 fit. Of the reserve, a subject gets topics while it has fewer than are left.
-  assert.equal(await create(alice, "a", 2_000), 1_848);
-  assert.equal(await create(bob, "b", 50), 50);
-});
+// 1,696 partitions fit. Of the reserve, a subject gets topics while it has fewer than are left.
+for (const [partitions, created] of [
+  [1, 1_848],
+  [2, 1_424],
+] as const) {
+  test(`a user that creates topics of ${partitions} partitions on first use leaves room for another`, async (t) => {
+    const { root, alice, bob } = await start(t, partitions);
+    await createTopics(
+      root,
+      Array.from({ length: 96 }, (_, at) => `large${at}`),
+    );
+    const create = async (client: KafkaClient, prefix: string, length: number): Promise<number> => {
+      const topics = Array.from({ length }, (_, at) => ({ name: `${prefix}${at}` }));
+      const answer = await client.ask(METADATA, 4, { topics, allowAutoTopicCreation: true });
+      return answer.topics.filter(({ errorCode }) => errorCode === 0).length;
+    };
+    assert.equal(await create(alice, "a", 2_000), created);
+    assert.equal(await create(bob, "b", 50), 50);
+  });
+}

@@ -29,7 +29,14 @@ async function create(name: string, call: KafkaCall): Promise<void> {
   if (partitions === 1 && Object.keys(settings).length === 0) return createByAppend(name, call);
   try {
     // In one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
-    await control.ask("CreateTopic", { name, partitions, settings });
+    const request = { name, partitions, settings };
+    await control
+      .ask("CreateTopic", { ...request, creator: call.origin.subject })
+      .catch((error: unknown) => {
+        // A leader of 0.2.0 does not count topics.
+        if (ProglogError.from(error).code !== "UNKNOWN_METHOD") throw error;
+        return control.ask("CreateTopic", request);
+      });
   } catch (caught) {
     const error = ProglogError.from(caught);
     if (error.code !== "RESOURCE_EXHAUSTED") throw error;
