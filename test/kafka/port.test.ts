@@ -179,7 +179,6 @@ test("batches are checked as Kafka checks them", async () => {
   assert.equal(await codeOf(Buffer.alloc(3_000_000)), 87, "zeros");
   assert.equal(await codeOf(batch.slice(), { acks: 2 }), 21, "an unknown value of acks");
   assert.equal(await codeOf(batch.slice(), {}, 2), 35, "an earlier version");
-  assert.equal(await codeOf(batch.slice(), { transactionalId: "t" }), 53, "a transactional id");
   const unknown = await client.ask(PRODUCE, 9, produceTo("unknown", batch.slice()));
   assert.equal(appended(unknown).errorCode, 3);
   assert.equal(await codeOf(batch.slice()), 0);

@@ -42,8 +42,8 @@ export async function produce(
   request: RequestOf<typeof PRODUCE>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof PRODUCE> | undefined> {
-  const { acks, timeoutMs, transactionalId, topicData } = request;
-  const refusal = refusalOf(call.version, acks, transactionalId);
+  const { acks, timeoutMs, topicData } = request;
+  const refusal = refusalOf(call.version, acks);
   const access = call.access();
   // The timer of `AbortSignal.timeout` would stay after the answer, usually for 30 seconds.
   const expiry = new AbortController();
@@ -87,14 +87,9 @@ function partitionOf(
   return topic === GROUPS_TOPIC ? KAFKA_ERROR.invalidTopic : call.partition(topic, index, access);
 }
 
-function refusalOf(
-  version: number,
-  acks: number,
-  transactionalId: string | null,
-): number | undefined {
+function refusalOf(version: number, acks: number): number | undefined {
   if (version < VERSION_MIN) return KAFKA_ERROR.unsupportedVersion;
-  if (!ACKS.includes(acks)) return KAFKA_ERROR.invalidRequiredAcks;
-  return transactionalId === null ? undefined : KAFKA_ERROR.transactionalIdDenied;
+  return ACKS.includes(acks) ? undefined : KAFKA_ERROR.invalidRequiredAcks;
 }
 
 interface PartitionRecords {

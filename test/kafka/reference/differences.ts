@@ -46,11 +46,6 @@ const CONNECTIONS: readonly Reason[] = [
   },
 ];
 
-const WITH_TRANSACTIONAL_ID = [
-  "Produce a plain batch with the name of a transaction",
-  "Produce with an empty name of a transaction",
-];
-
 const RECORDS: readonly Reason[] = [
   {
     reason: "An old client gets an error that names the cause, and not a closed connection.",
@@ -112,7 +107,6 @@ const RECORDS: readonly Reason[] = [
         "Produce a batch after a gap",
         "Produce a higher epoch that does not begin with 0",
         "Produce the earlier epoch",
-        ...WITH_TRANSACTIONAL_ID,
       ],
       { logStartOffset: [0, -1] },
     ),
@@ -122,7 +116,6 @@ const RECORDS: readonly Reason[] = [
     differences: {
       "InitProducerId for transactions": { errorCode: [16, 53] },
       "Produce a transactional batch": { errorCode: [19, 53] },
-      ...each(WITH_TRANSACTIONAL_ID, { errorCode: [0, 53], baseOffset: [ANY, -1] }),
     },
   },
   {
