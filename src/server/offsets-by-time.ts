@@ -38,11 +38,11 @@ export async function firstAtTime(
   signal?: AbortSignal,
 ): Promise<TimedOffset | undefined> {
   const end = log.highWatermark;
-  let found: TimedOffset | undefined;
+  const found: TimedOffset[] = [];
   const search = new Search(log, signal, {
     wantedFrom: () => timestamp,
     take: (record) => {
-      found = record;
+      found.push(record);
       return true;
     },
   });
@@ -51,9 +51,9 @@ export async function firstAtTime(
   if (start - next <= limits.searchLookBackRecordsMax) {
     next = await search.walk(next, start, limits.searchThoroughBytes);
   }
-  if (found !== undefined) return found;
+  if (found.length > 0) return found[0];
   next = await search.walk(Math.max(next, start), end, limits.kafkaSearchBytesMax);
-  return found ?? (next < end ? { offset: next, timestamp } : undefined);
+  return found[0] ?? (next < end ? { offset: next, timestamp } : undefined);
 }
 
 /**

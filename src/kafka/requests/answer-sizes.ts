@@ -78,13 +78,18 @@ export function createTopics({ topics }: RequestOf<typeof CREATE_TOPICS>): numbe
   return topics.length * TOPIC_SETTINGS_BYTES;
 }
 
+interface AskedGroup {
+  readonly groupId: string;
+  readonly topics: readonly { readonly partitionIndexes: readonly number[] }[] | null;
+}
+
 /** No partition is answered twice, so the texts of the offsets are at most those of the whole table. */
 export async function offsetFetch(
   request: RequestOf<typeof OFFSET_FETCH>,
   call: KafkaCall,
 ): Promise<number> {
   const { table } = call.coordinator;
-  const groups = request.groups.length > 0 ? request.groups : [request];
+  const groups: readonly AskedGroup[] = request.groups.length > 0 ? request.groups : [request];
   const counted = new Set<string>();
   const count = await sumEach(groups, ({ groupId, topics }) => {
     if (topics !== null) return topics.reduce((sum, each) => sum + each.partitionIndexes.length, 0);

@@ -671,7 +671,7 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
   members: number;
 
   /**
-   * The sum over all partitions with a committed offset.
+   * The sum over all partitions with a committed offset or a member.
    *
    * @generated from field: uint64 lag_records = 4;
    */
@@ -837,7 +837,7 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
   end: bigint;
 
   /**
-   * `end` minus `committed`. Absent without a committed offset.
+   * The records from `committed`, or from the lowest offset, to `end`. Deleted records do not count.
    *
    * @generated from field: optional uint64 lag_records = 5;
    */
@@ -896,7 +896,7 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
     case: "offset";
   } | {
     /**
-     * The first record appended at this time or later, in ms since 1970.
+     * The first record with this timestamp or a later one, in ms since 1970.
      *
      * @generated from field: uint64 timestamp_ms = 6;
      */
