@@ -20,8 +20,6 @@ const ENTRIES = ["client", "log", "agent", "testing"];
 
 /** The first two set timers, and the third is an ES module. Other dependencies are loaded as installed. */
 const BUNDLED = ["@grpc/grpc-js", "@opentelemetry/sdk-trace", "zstddec"];
-/** grpc-js loads this only for services that proglog does not have. */
-const UNUSED = ["@grpc/proto-loader"];
 
 const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const dist = path.resolve(process.argv[2]);
@@ -48,6 +46,8 @@ const GENERATED = {
     import { pathToFileURL } from "node:url";
     const url = typeof __filename === "string" ? pathToFileURL(__filename).href : undefined;
     export { url as "import.meta.url" };`,
+  // grpc-js loads this only for services that proglog does not have.
+  "@grpc/proto-loader": "export {};",
   "node:timers": `export { ${TIMERS} } ${fromRealTimers};`,
   "node:timers/promises": `export { delay as setTimeout, nextTurn as setImmediate } ${fromRealTimers};`,
 };
@@ -109,7 +109,7 @@ const { metafile } = await build({
   platform: "node",
   target: "node20.19",
   mainFields: ["module", "main"],
-  external: [...Object.keys(dependencies).filter((name) => !BUNDLED.includes(name)), ...UNUSED],
+  external: [...Object.keys(dependencies).filter((name) => !BUNDLED.includes(name))],
   inject: ["globals", "location"],
   plugins: [redirect],
   // Jest rejects `import()` unless Node is started with a flag.

@@ -229,9 +229,11 @@ export class AgentControl implements ClusterControl {
         await replica.changeTopic({ kind, partitions: partitions || undefined, ...rest });
         return {};
       }
-      case "DeleteTopic":
-        await replica.changeTopic({ kind: "delete", name: (request as Asked<"DeleteTopic">).name });
+      case "DeleteTopic": {
+        const { name: topic, topicEpoch } = request as Asked<"DeleteTopic">;
+        await replica.changeTopic({ kind: "delete", name: topic, topicId: topicEpoch });
         return {};
+      }
       case "SetRetention":
         return this.#setRetention(request as Asked<"SetRetention">);
       case "DeleteBefore":

@@ -81,7 +81,11 @@ export interface ControlMethods extends ConsumerGroupMethods {
     readonly response: Nothing;
   };
   SetTopic: { readonly request: TopicSettingsRequest; readonly response: Nothing };
-  DeleteTopic: { readonly request: { readonly name: string }; readonly response: Nothing };
+  /** With `topicEpoch`, a later topic with the same name is not deleted. */
+  DeleteTopic: {
+    readonly request: { readonly name: string; readonly topicEpoch?: number | undefined };
+    readonly response: Nothing;
+  };
   /** Of the topic `log`. */
   SetRetention: {
     readonly request: {
@@ -166,10 +170,13 @@ export const CONTROL_CODECS: { readonly [Name in ControlMethodName]: ControlCode
     decodeResponse: () => ({}),
   },
   DeleteTopic: {
-    encodeRequest: (request) => encode(wire.DeleteTopicRequestSchema, request),
+    encodeRequest: ({ name, log, topicEpoch = 0 }) =>
+      encode(wire.DeleteTopicRequestSchema, { name, log, topicEpoch: BigInt(topicEpoch) }),
     decodeRequest: (bytes) => {
-      const { name, log } = decode(wire.DeleteTopicRequestSchema, bytes);
-      return { name, log };
+      const { name, log, topicEpoch } = decode(wire.DeleteTopicRequestSchema, bytes);
+      return topicEpoch === 0n
+        ? { name, log }
+        : { name, log, topicEpoch: safe(topicEpoch, "topic_epoch") };
     },
     encodeResponse: () => encode(wire.DeleteTopicResponseSchema, {}),
     decodeResponse: () => ({}),

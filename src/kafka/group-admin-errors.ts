@@ -57,6 +57,11 @@ export function withoutOffsets(name: string, topic: string): ProglogError {
   });
 }
 
+export function searchTooLong(topic: string, partition: number): ProglogError {
+  const text = `the search by time has reached only partition ${partition} of ${topic}, and no offset was changed: reset one partition at a time`;
+  return new ProglogError("DEADLINE_EXCEEDED", text, { notAppended: true });
+}
+
 /** This server cannot answer, and nothing was changed. */
 export function notCoordinating(): ProglogError {
   const text = "this server does not lead the cluster, or has not read the consumer groups: retry";

@@ -11,7 +11,13 @@ import { firstAtTime } from "../server/index.ts";
 import type { CallAccess, ClusterCommitLog, CommitLog, GroupControl } from "../server/index.ts";
 import type { GroupClient } from "./coordinator.ts";
 import type { GroupAccess, LoadedGroups } from "./group-admin-access.ts";
-import { errorOf, notCoordinating, unknownGroup, withoutOffsets } from "./group-admin-errors.ts";
+import {
+  errorOf,
+  notCoordinating,
+  searchTooLong,
+  unknownGroup,
+  withoutOffsets,
+} from "./group-admin-errors.ts";
 import { byText, Firsts } from "./group-admin-firsts.ts";
 import { positionOf, ProgressReader } from "./group-admin-partitions.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
@@ -24,6 +30,8 @@ type Reset = Answered<"reset">["partitions"][number];
 
 /** The size of an element of an answer without its texts. */
 const ELEMENT_BYTES = 32;
+/** The part of a command's time that the searches of a reset may take. The rest is for the commit. */
+const SEARCH_TIME_SHARE = 0.8;
 /** The generation of clients that are no members. */
 const NO_GENERATION = -1;
 
@@ -119,11 +127,14 @@ export class GroupAdmin implements GroupControl {
   ): Promise<Answered<"reset">> {
     access?.check(topic);
     if (to === "none") return this.#deleteOffsets({ group, topic, partition }, access);
+    // A server that forwards the command gives up, and offsets must not change after it has said so.
+    const endMs = performance.now() + limits.controlTimeoutMs * SEARCH_TIME_SHARE;
     return this.#withGroup(group, access, async ({ coordinator, table }) => {
       const partitions: Reset[] = [];
       const offsets: CommittedPartition[] = [];
       for (const [number, log] of partitionsOf(this.#log, topic, partition)) {
         const offset = await offsetAt(log, to, { topic, partition: number });
+        if (to instanceof Date && performance.now() > endMs) throw searchTooLong(topic, number);
         const place = { topicId: log.topicEpoch ?? DEFAULT_TOPIC_ID, partition: number };
         const oldOffset = positionOf(table.offset(group, place));
         partitions.push({ partition: number, oldOffset, newOffset: offset });

@@ -10,6 +10,7 @@ import { limits } from "../base/index.ts";
 import type { EmbeddedRecords } from "./embedded-records.ts";
 import { openLog } from "./open-log.ts";
 import type { OpenLogOptions } from "./open-log.ts";
+import { planChange } from "./topic-changes.ts";
 
 const PASS_MS = limits.retentionIntervalMs;
 const YEAR_MS = 365 * 86_400_000;
@@ -55,6 +56,31 @@ test("each record goes in the first pass after its time, also in default", async
     [6, 6, 0],
   );
   assert.equal(log.engine.segmentCount, 1);
+});
+
+test("records of more than a year ago go with the next record that expires", async (t) => {
+  const { log, clock, pass } = await quietLog(t);
+  await log.createTopic("history", { settings: { "retention.ms": String(YEAR_MS / 8) } });
+  const topic = log.topic("history");
+  // As under 0.2.0.
+  const { mock } = t.mock.method(log.engine, "planBatchRemovals", () => Promise.resolve([]));
+  for (let month = 0; month < 16; month++) {
+    await put(topic);
+    clock.advance(YEAR_MS / 12);
+    await pass();
+  }
+  await put(topic);
+  mock.restore();
+  await pass();
+  await pass();
+  assert.equal(topic.lowestOffset, 15);
+});
+
+test("an empty cleanup.policy stays if the settings are written back", async (t) => {
+  const { log } = await quietLog(t);
+  await log.createTopic("kept", { settings: { "cleanup.policy": " ", "retention.ms": "1" } });
+  const { settings } = log.engine.topics.named("kept") ?? assert.fail();
+  assert.equal(planChange({ kind: "set", name: "kept", settings }, log.engine.topics), undefined);
 });
 
 test("a retention of years applies too", async (t) => {

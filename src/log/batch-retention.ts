@@ -36,10 +36,17 @@ interface Pass extends BatchRetentionPass {
   readonly states: Map<Segment, TopicRows | undefined>;
 }
 
+interface Passed {
+  readonly offset: number;
+  readonly bytes: number;
+}
+
 /** What earlier passes have read about a partition. It holds while its lowest offset is the same. */
 interface Front {
   readonly lowestOffset: number;
-  /** The oldest batch. */
+  /** The batches at the start whose times are too early to be trusted: their end, and their size. */
+  doubtful?: Passed | undefined;
+  /** The oldest batch after them. */
   first?: Pick<FoundBatch, "appendedAt" | "formerBytes"> | undefined;
   /** The exact size of all batches before it. The table's can be too small. */
   removedBytes?: number | undefined;
@@ -124,7 +131,7 @@ export class BatchRetention {
     if (isTooLarge(partition, front, rule)) return true;
     const { from, to } = rule.old;
     if (front.first === undefined) return to > from;
-    return front.first.appendedAt >= from && front.first.appendedAt < to - rule.slackMs;
+    return front.first.appendedAt < to - rule.slackMs;
   }
 
   async #plan(partition: Partition, rule: Rule, pass: Pass): Promise<Removal | undefined> {
@@ -134,47 +141,68 @@ export class BatchRetention {
       if (mustCount) await this.#countRemoved(partition, front, pass);
       return await this.#walk(partition, front, rule, pass);
     } catch (error) {
-      // Damage has its own reports, and must not stop the retention of other partitions.
-      if (!(error instanceof ProglogError)) throw error;
-      front.pausedUntil = this.#passes + limits.retentionFailedPasses;
-      pass.leftBytes -= limits.retentionReadBytesMin;
+      this.#pause(front, error, pass);
       return undefined;
     }
   }
 
-  /** Passes the batches that can go, up to the first one that must stay. */
+  /** Damage has its own reports, and must not stop the retention of other partitions. */
+  #pause(front: Front, error: unknown, pass: Pass): void {
+    if (!(error instanceof ProglogError)) throw error;
+    front.pausedUntil = this.#passes + limits.retentionFailedPasses;
+    pass.leftBytes -= limits.retentionReadBytesMin;
+  }
+
+  /**
+   * Passes the batches that can go, up to the first one that must stay or cannot be read. A time before
+   * `old.from` may be that of a wrong clock, so such a batch goes only with a later one that is old.
+   */
   async #walk(
     partition: Partition,
     front: Front,
-    { old, retentionBytes }: Rule,
+    rule: Rule,
     pass: Pass,
   ): Promise<Removal | undefined> {
+    const { old, retentionBytes } = rule;
     const { topicId, nextOffset, appendedBytes } = partition;
     const isExact = front.removedBytes !== undefined;
-    let removedBytes = front.removedBytes ?? partition.removedBytes;
-    let offset = front.lowestOffset;
+    const bytesBefore = front.removedBytes ?? partition.removedBytes;
+    let removed: Passed = { offset: front.lowestOffset, bytes: 0 };
+    let passed = isTooLarge(partition, front, rule) ? removed : (front.doubtful ?? removed);
     let first: Front["first"];
-    for await (const batches of this.#read(partition, offset, nextOffset, pass)) {
-      for (const { appendedAt, formerBytes, to } of batches) {
-        const isOld = appendedAt >= old.from && appendedAt < old.to;
-        const keptBytes = appendedBytes - removedBytes - formerBytes;
-        if (!isOld && !(isExact && retentionBytes >= 0 && keptBytes >= retentionBytes)) {
-          first = { appendedAt, formerBytes };
-          break;
+    try {
+      walk: for await (const batches of this.#read(partition, passed.offset, nextOffset, pass)) {
+        for (const { appendedAt, formerBytes, to } of batches) {
+          const keptBytes = appendedBytes - bytesBefore - passed.bytes - formerBytes;
+          const isExcess = isExact && retentionBytes >= 0 && keptBytes >= retentionBytes;
+          const goes = isExcess || (appendedAt >= old.from && appendedAt < old.to);
+          if (!goes && appendedAt >= old.from) {
+            first = { appendedAt, formerBytes };
+            break walk;
+          }
+          passed = { offset: to, bytes: passed.bytes + formerBytes };
+          if (goes) removed = passed;
         }
-        removedBytes += formerBytes;
-        offset = to;
       }
-      if (first !== undefined) break;
+    } catch (error) {
+      this.#pause(front, error, pass);
     }
+    const { offset } = removed;
+    const doubtful = { offset: passed.offset, bytes: passed.bytes - removed.bytes };
     if (offset === front.lowestOffset) {
       front.first = first;
+      front.doubtful = doubtful;
       return undefined;
     }
+    const bytes = bytesBefore + removed.bytes;
     // This holds from when the removal is committed.
-    const known = isExact ? removedBytes : undefined;
-    this.#fronts.set(partition, { lowestOffset: offset, first, removedBytes: known });
-    removedBytes = offset === nextOffset ? appendedBytes : Math.min(removedBytes, appendedBytes);
+    this.#fronts.set(partition, {
+      lowestOffset: offset,
+      first,
+      doubtful,
+      removedBytes: isExact ? bytes : undefined,
+    });
+    const removedBytes = offset === nextOffset ? appendedBytes : Math.min(bytes, appendedBytes);
     return { topicId, partition: partition.partition, offset, removedBytes };
   }
 

@@ -68,8 +68,9 @@ export class SegmentAges {
     const isPlausible = nowMs - latestMs <= limits.clockErrorMsMin;
     const isKnown = isPlausible && this.#trusts(latestMs, limitMs);
     const yearAgoMs = latestMs - limits.clockErrorMsMin;
-    // With a limit of years, records are kept for that long, so their times are plausible.
-    const from = Math.min(yearAgoMs, Math.max(limits.clockMsMin, yearAgoMs - limitMs));
+    // With a limit above half a year, records are kept for that long, so their times are plausible.
+    const keptFromMs = latestMs - limitMs - limits.clockErrorMsMin / 2;
+    const from = Math.min(yearAgoMs, Math.max(limits.clockMsMin, keptFromMs));
     return { from, to: isKnown ? nowMs - limitMs : -Infinity };
   }
 

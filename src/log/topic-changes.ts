@@ -26,6 +26,8 @@ export type TopicRequest =
   | {
       readonly kind: "delete";
       readonly name: string;
+      /** Fail unless the topic has this id. */
+      readonly topicId?: number | undefined;
       /** Do nothing unless this is still the topic's id, and it has no records. */
       readonly ifEmptyId?: number | undefined;
     };
@@ -49,7 +51,8 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
   const topic = topics.named(name);
   if (topic === undefined) throw unknownTopic(name, topics.names);
   if (request.kind === "delete") {
-    const { ifEmptyId } = request;
+    const { topicId = topic.id, ifEmptyId } = request;
+    if (topicId !== topic.id) throw unknownTopic(name);
     const isKept = ifEmptyId !== undefined && (ifEmptyId !== topic.id || hasRecords(topic));
     return isKept ? undefined : { kind: "delete", topicId: topic.id };
   }
@@ -74,9 +77,9 @@ function planSettings(
   }
   checkRoom(topics, partitions - count);
   const all = Object.entries({ ...topic.settings, ...changed });
-  const settings = checkTopicSettings(
-    Object.fromEntries(all.filter(([name]) => changed[name] !== "")),
-  );
+  // An empty `cleanup.policy` keeps all records, and must survive if a program writes back what it has read.
+  const isRemoved = (name: string): boolean => changed[name] === "" && topic.settings[name] !== "";
+  const settings = checkTopicSettings(Object.fromEntries(all.filter(([name]) => !isRemoved(name))));
   const isSame =
     partitions === count &&
     JSON.stringify(sorted(settings)) === JSON.stringify(sorted(topic.settings));

@@ -22,3 +22,15 @@ test("a topic has the same id for all clients, and another one when it is create
   }
   assert.notEqual(ids[0], ids[1]);
 });
+
+test("a deletion for an earlier topic leaves the later one with its name", async () => {
+  await using server = await startTestServer({ topics: ["orders"] });
+  await using cluster = new ClusterClient(server.address);
+  const epochOf = (): number | undefined =>
+    server.agent.commitLog.partition({ topic: "orders", partition: 0 })?.topicEpoch;
+  const earlier = { name: "orders", topicEpoch: epochOf() };
+  await cluster.ask("DeleteTopic", earlier);
+  await cluster.ask("CreateTopic", { name: "orders", partitions: 1, settings: {} });
+  await assert.rejects(cluster.ask("DeleteTopic", earlier), { code: "UNKNOWN_LOG" });
+  assert.notEqual(epochOf(), undefined);
+});

@@ -221,7 +221,11 @@ async function alterEach<Asked extends Resource>(
     }
     checkMayChange(call, name);
     if (call.known(name, 0) === undefined) throw unknownTopic(name);
-    const settings = change(resource, topicNamed(call, name)?.settings ?? {});
+    const present = topicNamed(call, name)?.settings ?? {};
+    const changed = change(resource, present);
+    // The log takes the removal of an empty list for that list, so the default is set instead.
+    const isReset = present["cleanup.policy"] === "" && changed["cleanup.policy"] === null;
+    const settings = isReset ? { ...changed, "cleanup.policy": "delete" } : changed;
     checkSettings(settings, votersCount);
     if (!validateOnly) {
       const request = { name, partitions: 0, settings: settingsForLog(settings) };

@@ -34,7 +34,9 @@ export async function deleteTopics(
     checkMayChange(call, name);
     if (!isTopicName(name)) throw unknownTopic(name);
     const topicId = call.topicId(name);
-    await call.services.control.ask("DeleteTopic", { name });
+    // The topic may be deleted and created again before the leader decides.
+    const topicEpoch = topic.name === null ? call.known(name, 0)?.topicEpoch : undefined;
+    await call.services.control.ask("DeleteTopic", { name, topicEpoch });
     return { deleted: { name, topicId } };
   });
   // The client may ask this server for the topics next.
