@@ -44,6 +44,8 @@ export interface ConnectionState {
   /** The client's `address:port`. */
   readonly name: string;
   readonly order: ProducerOrder;
+  /** The client sends nothing more. */
+  hasEnded: boolean;
 }
 
 /** One request, and the client that sent it. */

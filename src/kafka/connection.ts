@@ -75,8 +75,6 @@ export class KafkaConnection {
   /** The bytes of unanswered requests. */
   #bytes = 0;
   #timeoutMs: number = limits.kafkaIdleMs;
-  /** The client sends nothing more. */
-  #hasEnded = false;
   /** The bytes that were received and sent at the last progress, and the time in the way of others since. */
   #progress = { bytes: 0, stalledMs: 0 };
   #clientId = "";
@@ -89,14 +87,18 @@ export class KafkaConnection {
     this.#options = options;
     this.#login = new Login(socket, options.services);
     const { remoteAddress = "", remotePort = 0 } = socket;
-    this.#state = { name: `${remoteAddress}:${remotePort}`, order: new ProducerOrder() };
+    this.#state = {
+      name: `${remoteAddress}:${remotePort}`,
+      order: new ProducerOrder(),
+      hasEnded: false,
+    };
     this.#account = options.room.meter.open((reason) => this.#refuse(reason));
     this.#outbox = new Outbox(socket, () => this.#proceed());
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     // Requests that have arrived before the client's end are still processed.
     socket.allowHalfOpen = true;
     socket.on("end", () => {
-      this.#hasEnded = true;
+      this.#state.hasEnded = true;
       this.#proceed();
     });
     const unwatch = options.room.whileCrowded(() => this.#giveWay());
@@ -172,7 +174,7 @@ export class KafkaConnection {
     if (this.#outbox.isBehind) return false;
     if (this.#ending.signal.aborted) return !this.#has(({ state }) => state === "running");
     // A producer with acks=0 may close the connection right after its last request.
-    if (!this.#hasEnded || (this.#frames.hasMessage && !this.#isOver)) return false;
+    if (!this.#state.hasEnded || (this.#frames.hasMessage && !this.#isOver)) return false;
     return !this.#has(({ handler }) => handler.isPipelined);
   }
 

@@ -6,6 +6,8 @@ import { answerEach } from "./elements.ts";
 /** Creates the topics that do not exist, if the server does that, and if the client may produce to them. */
 export async function createMissing(names: ReadonlySet<string>, call: KafkaCall): Promise<void> {
   if (!call.services.createsTopics) return;
+  // The request may have waited behind a fetch, while its client closed and then deleted the topic.
+  if (call.connection.hasEnded) return;
   const access = call.access("Produce");
   const isMissing = (name: string): boolean =>
     call.known(name, 0) === undefined &&
