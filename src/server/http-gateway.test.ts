@@ -321,7 +321,10 @@ describe("limits of the gateway", () => {
       socket.write(" ".repeat(900_000));
       return socket;
     };
-    const closed = [await begin(), await begin()].map((socket) => once(socket.resume(), "close"));
+    // The server resets a connection of which it has not read everything, and `once` would reject.
+    const closed = [await begin(), await begin()].map(
+      (socket) => new Promise((resolve) => socket.resume().once("close", resolve)),
+    );
     await Promise.race(closed);
     assert.equal((await server.post("/", RECORD)).status, 200);
   });

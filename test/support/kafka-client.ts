@@ -16,7 +16,7 @@ export class KafkaClient implements Disposable {
 
   private constructor(socket: Socket) {
     this.#socket = socket;
-    this.closed = once(socket, "close");
+    this.closed = new Promise((resolve) => socket.once("close", resolve));
     this.#frames = framesOf(socket);
   }
 
