@@ -66,6 +66,12 @@ describe("a server for tests", () => {
     }
   });
 
+  test("warns of an unknown option", async (t) => {
+    const { mock } = t.mock.method(process, "emitWarning", () => undefined);
+    await (await startTestServer({ kafkaport: 1 } as never)).close();
+    assert.match(String(mock.calls[0]?.arguments[0]), /has no option "kafkaport"/);
+  });
+
   test("rejects invalid topics and hosts", async () => {
     const rejects = (options: unknown, code: string): Promise<void> =>
       assert.rejects(startTestServer(options as TestServerOptions), { code });
@@ -80,6 +86,7 @@ describe("a server for tests", () => {
     ]) {
       await rejects({ topics: [topic] }, "INVALID_ARGUMENT");
     }
+    await rejects({ topics: ["a", { name: "a" }] }, "INVALID_ARGUMENT");
     await rejects({ topics: "a" }, "INVALID_ARGUMENT");
     await rejects({ topics: ["a"], settings: { bootstrap: false } }, "CONFIGURATION");
     for (const host of ["", "a:1", "a b", true]) await rejects({ host }, "CONFIGURATION");

@@ -2,7 +2,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type Agent, type AgentConfig, startAgent } from "../agent/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { ProglogError, unknownOptions } from "../base/index.ts";
 import { type Client, connect, type ConnectOptions } from "../client/index.ts";
 import { kafkaListenerOf } from "./kafka-listener.ts";
 import { checkTopics, createTopics, type TestTopic } from "./topics.ts";
@@ -26,6 +26,14 @@ export interface TestServerOptions {
   readonly dataDir?: string | undefined;
 }
 
+const OPTIONS: Readonly<Record<keyof TestServerOptions, true>> = {
+  topics: true,
+  kafkaPort: true,
+  host: true,
+  settings: true,
+  dataDir: true,
+};
+
 /** A server in this process, closed by `await using` or `close`. */
 export interface TestServer extends AsyncDisposable {
   /** The gRPC address, for `connect` of `proglog`. */
@@ -46,6 +54,9 @@ export interface TestServer extends AsyncDisposable {
  */
 export async function startTestServer(options: TestServerOptions = {}): Promise<TestServer> {
   const { settings, dataDir, kafkaPort, host } = options;
+  // Only a warning, because earlier releases ignored unknown options.
+  const problem = unknownOptions("startTestServer()", options, OPTIONS);
+  if (problem !== undefined) process.emitWarning(problem, "ProglogWarning");
   const topics = checkTopics(options.topics ?? []);
   if (topics.length > 0 && settings?.bootstrap === false) {
     throw new ProglogError(

@@ -30,6 +30,7 @@ function invalid(message: string): ProglogError {
 /** Checks the option `topics`, which may come from JavaScript. */
 export function checkTopics(given: unknown): TestTopic[] {
   if (!Array.isArray(given)) throw invalid('"topics" must be an array');
+  const names = new Set<string>();
   return given.map((each: unknown) => {
     const topic = (typeof each === "object" && each !== null ? each : { name: each }) as TestTopic;
     const problem = unknownOptions("a topic", topic, FIELDS);
@@ -37,6 +38,10 @@ export function checkTopics(given: unknown): TestTopic[] {
     if (typeof topic.name !== "string") throw invalid('each of "topics" needs a name');
     checkTopicName(topic.name);
     checkNotInternal(topic.name);
+    if (names.has(topic.name)) throw invalid(`"topics" has "${topic.name}" more than once`);
+    names.add(topic.name);
+    if (typeof (topic.partitions ?? 1) !== "number")
+      throw invalid(`the partitions of the topic "${topic.name}" must be a number`);
     if (topic.partitions !== undefined) checkPartitionCount(topic.partitions);
     for (const [name, value] of Object.entries(topic.settings ?? {})) {
       if (typeof value === "string") continue;
