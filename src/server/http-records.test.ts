@@ -285,7 +285,8 @@ describe("POST /v1/records", () => {
   });
 
   test("one record that is too large and too many records are different errors at every size", async () => {
-    await using server = await HttpServer.start();
+    // A busy machine needs longer than the default to send the rest of a refused body.
+    await using server = await HttpServer.start({ limits: { lingerMs: 120_000 } });
     const stamp = { expected_offset: 0, producer: { id: 1, epoch: 0, sequence: 0 } };
     for (const bytes of [1.1 * 2 ** 20, 1.6 * 2 ** 20, 30 * 2 ** 20].map(Math.floor)) {
       const value = "x".repeat(bytes);

@@ -45,9 +45,11 @@ export async function produce(
   const { acks, timeoutMs, topicData } = request;
   const refusal = refusalOf(call.version, acks);
   const access = call.access();
+  // Kafka's timeout begins after its own write, so a single broker appends even without any time.
+  const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
   // The timer of `AbortSignal.timeout` would stay after the answer, usually for 30 seconds.
   const expiry = new AbortController();
-  const timer = setTimeout(() => expiry.abort(timedOut()), Math.max(0, timeoutMs)).unref();
+  const timer = setTimeout(() => expiry.abort(timedOut()), waitMs).unref();
   const timeout = expiry.signal;
   // All appends start now, and in the order of the request.
   const answers = topicData.map(({ topicId, partitionData, ...named }) => {
