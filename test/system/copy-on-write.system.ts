@@ -54,6 +54,8 @@ test(
       assert.equal(await server.ended, signal === "SIGTERM" ? 0 : signal, server.stderr);
     }
     rmSync(ballast);
+    // btrfs frees the space of a deleted file at its next commit, which can be 30 seconds later.
+    run("sync", "-f", mounted);
     await using server = new AgentProcess(options);
     await using client = connect(await server.ready, once);
     for (let n = 0; n < 200; n++) {
