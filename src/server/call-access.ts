@@ -50,7 +50,7 @@ export interface AccessContext {
 /** In the log, for a caller that may use no topic. */
 const ANY_TOPIC = "*";
 
-const NOBODY: Caller = {
+const UNKNOWN_CALLER: Caller = {
   subject: "",
   peer: "",
   refusal: () => denied("the caller of this connection is unknown"),
@@ -78,7 +78,7 @@ export class CallAccess {
     permission: Permission | undefined,
     method: string,
   ) {
-    this.caller = caller ?? NOBODY;
+    this.caller = caller ?? UNKNOWN_CALLER;
     this.#context = context;
     this.#permission = permission;
     this.#method = method;
@@ -279,7 +279,7 @@ export class CallAccess {
     if (error === undefined ? !this.#context.auditAll : this.#hasReported) return;
     this.#hasReported ||= error !== undefined;
     const outcome = error === undefined ? "allowed" : refusal;
-    const caller = this.caller === NOBODY ? undefined : this.caller;
+    const caller = this.caller === UNKNOWN_CALLER ? undefined : this.caller;
     this.#context.report({ outcome, caller, method: this.#method, topic, group, error });
   }
 }
