@@ -87,7 +87,7 @@ export {
   PART_HEAD_BYTES,
   partsOf,
 } from "./topic-entry.ts";
-export type { OffsetRange } from "./erased-batch.ts";
+export { eraseRecords, type OffsetRange } from "./erased-batch.ts";
 export { checkErasure, tryErasure } from "./erasures.ts";
 export type { Erasure, PartitionId, Removal, TopicChange, TopicPart } from "./topic-entry.ts";
 export type { CommittedPartition, PartitionReads } from "./topic-reader.ts";
