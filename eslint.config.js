@@ -66,7 +66,7 @@ export default tseslint.config(
       "bench/.data-*/**",
       "coverage/**",
       "src/api/gen/**",
-      "test/system/runners/**",
+      "test/system/interop/runners/**",
       "node_modules/**",
     ],
   },

@@ -1,13 +1,13 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { ROWS } from "./rows/index.ts";
-import { compile } from "./support/compile.ts";
-import { describeEnvironment, environmentLine } from "./support/environment.ts";
-import { type BenchOptions, parseOptions, USAGE, UsageError } from "./support/options.ts";
-import { writeProof } from "./support/proof.ts";
+import { compile } from "./runner/compile.ts";
+import { describeEnvironment, environmentLine } from "./runner/environment.ts";
+import { type BenchOptions, parseOptions, USAGE, UsageError } from "./runner/options.ts";
+import { writeProof } from "./runner/proof.ts";
+import { runRow } from "./runner/run-row.ts";
+import { noteLines, tableHead, tableLine } from "./runner/table.ts";
 import type { RowResult } from "./support/result.ts";
-import { runRow } from "./support/run-row.ts";
-import { noteLines, tableHead, tableLine } from "./support/table.ts";
 
 /**
  * # bench: performance relative to the limits of the machine

@@ -1,5 +1,5 @@
 # Alerts for Prometheus. docs/monitoring.md explains what to do about each. Tests compare them with the metrics of a server
-# (test/observability.test.ts) and check them with promtool (test/system/promtool.system.ts).
+# (test/repository/observability.test.ts) and check them with promtool (test/system/interop/promtool.system.ts).
 groups:
   - name: proglog
     rules:

@@ -16,7 +16,7 @@ import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
 
-const ENTRIES = ["client", "log", "agent", "testing"];
+const ENTRIES = ["client", "embedded", "agent", "testing"];
 
 /** The first two set timers, and the third is an ES module. Other dependencies are loaded as installed. */
 const BUNDLED = ["@grpc/grpc-js", "@opentelemetry/sdk-trace", "zstddec"];
@@ -28,7 +28,7 @@ const main = path.join(out, "proglog.js");
 const { dependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
 
 const REAL_TIMERS = path.join(root, "src", "testing", "real-timers.ts");
-const INSTALLED_GRPC = path.join(root, "src", "client", "installed-grpc.ts");
+const INSTALLED_GRPC = path.join(root, "src", "client", "connection", "installed-grpc.ts");
 const fromRealTimers = `from ${JSON.stringify(REAL_TIMERS)}`;
 const TIMERS = "setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate";
 

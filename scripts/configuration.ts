@@ -1,6 +1,6 @@
 /** Writes the tables of `docs/configuration.md`: `node --import tsx scripts/configuration.ts`. */
 import { readFileSync, writeFileSync } from "node:fs";
 
-import { PAGE, withTables } from "../test/support/configuration-page.ts";
+import { PAGE, withTables } from "../test/repository/configuration-page.ts";
 
 writeFileSync(PAGE, await withTables(readFileSync(PAGE, "utf8")));

@@ -21,10 +21,10 @@ import { availableParallelism, tmpdir } from "node:os";
 import { dirname, isAbsolute, join, relative, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
-import { Progress } from "./support/progress.ts";
-import { runFiles, type RunOptions } from "./support/run-files.ts";
+import { Progress } from "./runner/progress.ts";
+import { runFiles, type RunOptions } from "./runner/run-files.ts";
+import { emptyTally, type Tally, type TallyLine } from "./runner/tally.ts";
 import { MISSING } from "./support/require.ts";
-import { emptyTally, type Tally, type TallyLine } from "./support/tally.ts";
 
 interface Tier {
   readonly suffix: string;
@@ -53,7 +53,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
     suffix: DEEP,
     workers: availableParallelism() + 1,
     filesPerProcess: Infinity,
-    first: ["sim/bugs/", "test/log/", "test/readme", "test/package", "sim/storms"],
+    first: ["sim/bugs/", "test/log/", "/readme.", "test/package/package", "sim/storms"],
     silentMsMax: 300_000,
   },
   // Each test has its own ports, folders, networks and file systems.

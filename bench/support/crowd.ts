@@ -1,4 +1,4 @@
-import type { Child } from "./child.ts";
+import type { Child } from "../processes/child.ts";
 
 /** What the members of a crowd send. */
 export type CrowdCall = "heartbeat" | "commit" | "produce";

@@ -2,7 +2,7 @@ import { Client, credentials, Metadata } from "@grpc/grpc-js";
 import type { ClientDuplexStream, ClientReadableStream } from "@grpc/grpc-js";
 import { LOG_METHODS } from "../../src/api/index.ts";
 import type { LogMethodName } from "../../src/api/index.ts";
-import { limits } from "../../src/base/index.ts";
+import * as limits from "../../src/client/limits.ts";
 
 /** The channel options of the Node client that affect its speed. */
 const CHANNEL_OPTIONS = {

@@ -51,8 +51,11 @@ export class GroupMember {
   async join(): Promise<void> {
     for (;;) {
       const joined = await this.#socket.ask(JOIN_GROUP, 9, {
-        ...{ groupId: this.#groupId, memberId: this.#memberId, protocolType: PROTOCOL_TYPE },
-        ...{ sessionTimeoutMs: TIMEOUT_MS, rebalanceTimeoutMs: TIMEOUT_MS },
+        groupId: this.#groupId,
+        memberId: this.#memberId,
+        protocolType: PROTOCOL_TYPE,
+        sessionTimeoutMs: TIMEOUT_MS,
+        rebalanceTimeoutMs: TIMEOUT_MS,
         protocols: [{ name: "range", metadata: SUBSCRIPTION }],
       });
       this.#memberId = joined.memberId;
@@ -61,7 +64,9 @@ export class GroupMember {
       this.#generationId = joined.generationId;
       this.#isLeader = joined.leader === joined.memberId;
       const synced = await this.#socket.ask(SYNC_GROUP, 5, {
-        ...{ ...this.#identity, protocolType: PROTOCOL_TYPE, protocolName: joined.protocolName },
+        ...this.#identity,
+        protocolType: PROTOCOL_TYPE,
+        protocolName: joined.protocolName,
         assignments: joined.members.map(({ memberId }) => ({ memberId, assignment: ASSIGNMENT })),
       });
       if (synced.errorCode === GROUP_ERROR.rebalanceInProgress) continue;
@@ -85,7 +90,9 @@ export class GroupMember {
     const { groupId, generationId, memberId } = this.#identity;
     const committed = { committedOffset: 1, committedMetadata: "" };
     const { topics } = await this.#socket.ask(OFFSET_COMMIT, 8, {
-      ...{ groupId, memberId, generationIdOrMemberEpoch: generationId },
+      groupId,
+      memberId,
+      generationIdOrMemberEpoch: generationId,
       topics: [{ name: TOPIC, partitions: [{ partitionIndex: this.#partition, ...committed }] }],
     });
     check("OffsetCommit", topics[0]?.partitions[0]?.errorCode);
@@ -95,7 +102,9 @@ export class GroupMember {
   async produce(): Promise<void> {
     const partitionData = [{ index: 0, records: RECORDS }];
     const { responses } = await this.#socket.ask(PRODUCE, 9, {
-      ...{ acks: -1, timeoutMs: TIMEOUT_MS, topicData: [{ name: TOPIC, partitionData }] },
+      acks: -1,
+      timeoutMs: TIMEOUT_MS,
+      topicData: [{ name: TOPIC, partitionData }],
     });
     check("Produce", responses[0]?.partitionResponses[0]?.errorCode);
   }

@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import type { AgentConfig } from "../../src/agent/index.ts";
-import { Child } from "./child.ts";
+import { Child } from "../processes/child.ts";
 import type { LoopDelay } from "./loop-watch.ts";
 import { residentMB } from "./processes.ts";
 

@@ -25,7 +25,7 @@ const VOTES: readonly Mistake[] = [
   },
   {
     name: "up-to-date-by-index",
-    file: "src/raft/raft-log.ts",
+    file: "src/raft/log/raft-log.ts",
     find: "return theirs.term > ours.term || (theirs.term === ours.term && theirs.index >= ours.index);",
     replace: "return theirs.index >= ours.index;",
     why: "the longer log wins the election, even if its last term is older",
@@ -47,7 +47,7 @@ const VOTES: readonly Mistake[] = [
   },
   {
     name: "vote-quorum-one-short",
-    file: "src/raft/quorum.ts",
+    file: "src/raft/members/quorum.ts",
     find: "  const quorum = majorityOf(voters.length);\n  if (granted",
     replace: "  const quorum = Math.max(1, majorityOf(voters.length) - 1);\n  if (granted",
     why: "a candidate wins with one vote less than a majority",
@@ -96,7 +96,7 @@ const DURABILITY: readonly Mistake[] = [
   },
   {
     name: "stable-by-index-only",
-    file: "src/raft/unstable.ts",
+    file: "src/raft/log/unstable.ts",
     find: "if (index < this.offset || this.term(index) !== term) return;",
     replace: "if (index < this.offset || this.term(index) === undefined) return;",
     why: "the fsync of a replaced entry counts for its replacement",
@@ -110,7 +110,7 @@ const DURABILITY: readonly Mistake[] = [
   },
   {
     name: "replaced-entry-not-written",
-    file: "src/raft/unstable.ts",
+    file: "src/raft/log/unstable.ts",
     find: "      this.#offsetInProgress = Math.min(this.#offsetInProgress, first);\n",
     replace: "",
     why: "an entry is not written if it replaces one that is being written",
@@ -124,7 +124,7 @@ const DURABILITY: readonly Mistake[] = [
   },
   {
     name: "applied-before-stored",
-    file: "src/raft/raft-log.ts",
+    file: "src/raft/log/raft-log.ts",
     find: "return unstableToo ? this.committed : Math.min(this.committed, this.unstable.offset - 1);",
     replace: "return this.committed;",
     why: "a replica applies entries that are not durable on its own disk",
@@ -142,7 +142,7 @@ const COMMIT: readonly Mistake[] = [
   },
   {
     name: "commit-quorum-one-short",
-    file: "src/raft/quorum.ts",
+    file: "src/raft/members/quorum.ts",
     find: "return acked[voters.length - majorityOf(voters.length)] ?? 0;",
     replace:
       "return acked[Math.min(voters.length - 1, voters.length - majorityOf(voters.length) + 1)] ?? 0;",
@@ -190,14 +190,14 @@ const COMMIT: readonly Mistake[] = [
 const MEMBERSHIP: readonly Mistake[] = [
   {
     name: "learner-counted-as-voter",
-    file: "src/raft/membership.ts",
+    file: "src/raft/members/membership.ts",
     find: "this.incoming = idsOf(configuration.voters);",
     replace: "this.incoming = idsOf(configuration.voters, configuration.learners);",
     why: "learners count for commitment and elections",
   },
   {
     name: "joint-commit-by-new-half",
-    file: "src/raft/quorum.ts",
+    file: "src/raft/members/quorum.ts",
     find: "return Math.min(majorityCommitted(incoming, ackedIndex), majorityCommitted(outgoing, ackedIndex));",
     replace: "return outgoing.length < 0 ? 0 : majorityCommitted(incoming, ackedIndex);",
     why: "during a joint change, the new voters alone commit entries",
@@ -246,7 +246,7 @@ const READS_AND_DAMAGE: readonly Mistake[] = [
   },
   {
     name: "joint-vote-by-new-half",
-    file: "src/raft/quorum.ts",
+    file: "src/raft/members/quorum.ts",
     find: "  const second = majorityVote(outgoing, vote);",
     replace: "  const second = outgoing.length < 0 ? majorityVote(outgoing, vote) : first;",
     why: "during a joint change, the new voters alone elect a leader",
@@ -260,7 +260,7 @@ const READS_AND_DAMAGE: readonly Mistake[] = [
   },
   {
     name: "several-voters-in-one-step",
-    file: "src/raft/configuration.ts",
+    file: "src/raft/members/configuration.ts",
     find: '    return enterJoint(configuration, change.transition !== "explicit", change.operations);',
     replace:
       "    const draft = new Draft(configuration);\n    draft.apply(change.operations);\n    if (draft.voters.size > 0) return draft.finish(false);",

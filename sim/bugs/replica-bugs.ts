@@ -11,14 +11,14 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "vote-not-written",
-    file: "src/replica/persister.ts",
+    file: "src/replica/consensus/persister.ts",
     find: "    return hardState.term !== term || hardState.vote !== vote;",
     replace: "    return hardState.term !== term && hardState.vote !== vote && term < 0;",
     why: "term and vote are not written to the disk",
   },
   {
     name: "durable-out-of-order",
-    file: "src/replica/persister.ts",
+    file: "src/replica/consensus/persister.ts",
     find: "    for (let head = this.#syncing[0]; head?.isDurable === true; head = this.#syncing[0]) {\n      this.#syncing.shift();",
     replace:
       "    const next = () => this.#syncing.find(({ isDurable }) => isDurable);\n    for (let head = next(); head !== undefined; head = next()) {\n      this.#syncing.splice(this.#syncing.indexOf(head), 1);",
@@ -26,15 +26,15 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "begins-anew-too-soon",
-    file: "src/replica/consensus.ts",
+    file: "src/replica/consensus/consensus.ts",
     find: "    const failure = await this.#persister.settled();",
     replace: "    const failure = undefined as ProglogError | undefined;",
     why: "after a full disk, the core starts with entries that the log is about to remove",
   },
   {
     name: "set-back-disk-unnoticed",
-    file: "src/replica/mail.ts",
-    find: '    if (result.reason === "commitBeyondLog") this.#parts.onStateLost();\n',
+    file: "src/replica/consensus/mail.ts",
+    find: '    if (result.reason === "commitBeyondLog") this.#deps.onStateLost();\n',
     replace: "",
     why: "a follower whose disk was reset to an earlier state never catches up",
   },
@@ -47,7 +47,7 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "lost-leadership-is-refusal",
-    file: "src/replica/appends.ts",
+    file: "src/replica/appends/appends.ts",
     find: '    "leadership was lost before the append was committed; the append may or may not be in the log";\n  return new ProglogError("UNAVAILABLE", message);',
     replace:
       '    "leadership was lost before the append was committed; it may be in the log or not";\n  return new ProglogError("UNAVAILABLE", message, { notAppended: true });',
@@ -55,21 +55,21 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "outcome-by-index-alone",
-    file: "src/replica/answers.ts",
+    file: "src/replica/appends/answers.ts",
     find: '    return term === answer.term ? "committed" : "dead";',
     replace: '    return "committed";',
     why: "a former leader mistakes another leader's entry at the same index for its own",
   },
   {
     name: "held-is-dead",
-    file: "src/replica/answers.ts",
+    file: "src/replica/appends/answers.ts",
     find: '  return (termAt(commitIndex) ?? 0) > answer.term ? "dead" : "open";',
     replace: '  return "dead";',
     why: "a former leader reports an append as not appended before its successor has decided",
   },
   {
     name: "segments-gone-before-marker",
-    file: "src/log/cut.ts",
+    file: "src/log/recovery/truncation.ts",
     find: "  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);",
     replace:
       "  const { firstIndexes } = await listFiles(disk, directory);\n  for (const old of [...firstIndexes].reverse()) await removeSegmentFiles(disk, directory, old);\n  await durably(disk.syncDirectory(directory));\n  await writeBeforeCut(disk, directory, join(directory, INSTALL_FILE), marker);",
@@ -77,21 +77,21 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "repetition-is-appended",
-    file: "src/replica/producers.ts",
+    file: "src/replica/producers/producers.ts",
     find: "    if (stamp.sequence === expected) {",
     replace: "    if (stamp.sequence <= expected) {",
     why: "a repeated record of an idempotent producer is stored twice",
   },
   {
     name: "repetition-not-compared",
-    file: "src/replica/decisions.ts",
+    file: "src/replica/appends/decider.ts",
     find: 'if (outcome === "same") return decision;',
     replace: "return decision;",
     why: "a record is acknowledged but not stored, because another client used its sequence number",
   },
   {
     name: "producer-of-any-subject",
-    file: "src/replica/producers.ts",
+    file: "src/replica/producers/producers.ts",
     find: 'producer?.owner === "" || producer?.owner === subject;',
     replace: "producer !== undefined;",
     why: "a client uses the producer of another client",
@@ -105,21 +105,21 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "cut-below-synced-mark",
-    file: "src/log/scan.ts",
+    file: "src/log/segment/scan.ts",
     find: "    if (!this.#stopped) this.#loseWhatWasDurable();\n",
     replace: "",
     why: "missing durable entries are treated as a torn write",
   },
   {
     name: "state-file-not-synced",
-    file: "src/log/state-file.ts",
+    file: "src/log/format/state-file.ts",
     find: "        await this.#file.write(bytes, at);\n        await this.#file.sync();\n      }\n      this.#hard = hard;",
     replace: "        await this.#file.write(bytes, at);\n      }\n      this.#hard = hard;",
     why: "term and vote are written, but not fsynced",
   },
   {
     name: "second-copy-not-synced",
-    file: "src/log/state-file.ts",
+    file: "src/log/format/state-file.ts",
     find: "        await this.#file.write(bytes, at);\n        await this.#file.sync();\n      }\n      this.#hard = hard;",
     replace:
       "        await this.#file.write(bytes, at);\n        if (at === 0) await this.#file.sync();\n      }\n      this.#hard = hard;",
@@ -134,7 +134,7 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "cut-needs-room",
-    file: "src/log/cut.ts",
+    file: "src/log/recovery/truncation.ts",
     find: '    throw diskFull("cut", error);',
     replace: "    throw error;",
     why: "a server stops because the disk is too full to delete the end of the log",
@@ -162,28 +162,28 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "retention-undoes-deletion",
-    file: "src/log/retention.ts",
+    file: "src/log/cleanup/retention.ts",
     find: "    if (!isLeft(segment)) {",
     replace: "    if (!isLeft(segment) && segment.end.index <= start.index) {",
     why: "retention by size makes deleted records readable again",
   },
   {
     name: "start-of-what-may-be-cut",
-    file: "src/replica/open-storage.ts",
+    file: "src/replica/consensus/open-storage.ts",
     find: "  await log.startAsOf(commitIndex);\n",
     replace: "",
     why: "after a restart, an uncommitted deletion takes effect",
   },
   {
     name: "lost-marker-not-sent-again",
-    file: "src/replica/mail.ts",
+    file: "src/replica/consensus/mail.ts",
     find: "      core.reportSnapshot(replicaId, false);\n",
     replace: "",
     why: "a lost marker is not sent again, and the follower never catches up",
   },
   {
     name: "side-gone-before-its-entries",
-    file: "src/log/segment.ts",
+    file: "src/log/segment/segment.ts",
     find: "      await gone();\n    });\n",
     replace:
       '      for (const extension of [...INDEX_FILES, "side"] as const)\n        await unlinkIfThere(this.#disk, this.path(extension));\n      await gone();\n    });\n',
@@ -191,14 +191,14 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   },
   {
     name: "late-answer-for-any-round",
-    file: "src/replica/read-rounds.ts",
+    file: "src/replica/linearizable-reads.ts",
     find: "    const round = this.#rounds.get(readId);",
     replace: "    const round = this.#rounds.get(readId) ?? [...this.#rounds.values()].at(-1);",
     why: "the late answer to an abandoned round confirms newer reads",
   },
   {
     name: "barrier-before-applying",
-    file: "src/replica/read-rounds.ts",
+    file: "src/replica/linearizable-reads.ts",
     find: "      if (confirmed.index <= index) for",
     replace: "      if (confirmed.index > 0) for",
     why: "a confirmed read is answered before the replica has applied its index",

@@ -64,8 +64,13 @@ export async function findAgain(
 async function bundle(outfile: string, changed: string, contents: string): Promise<void> {
   await build({
     stdin: { contents: ENTRY, resolveDir: ROOT, loader: "ts" },
-    ...{ outfile, bundle: true, packages: "external", keepNames: true },
-    ...{ platform: "node", format: "esm", target: `node${process.versions.node}` },
+    outfile,
+    bundle: true,
+    packages: "external",
+    keepNames: true,
+    platform: "node",
+    format: "esm",
+    target: `node${process.versions.node}`,
     logLevel: "silent",
     plugins: [
       {

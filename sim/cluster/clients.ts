@@ -1,6 +1,6 @@
 import { decodeConsumeResponse, encodeConsumeRequest } from "../../src/api/index.ts";
 import { below, chance, ProglogError, type AppendStream } from "../../src/base/index.ts";
-import { consume } from "../../src/server/consume.ts";
+import { consume } from "../../src/service/consume.ts";
 import { appendOutcome, type Cluster } from "../harness/index.ts";
 import { ReplicaClients } from "../replica/clients.ts";
 import type { Host } from "./host.ts";
@@ -60,7 +60,8 @@ export class ServerClients extends ReplicaClients<Host> {
     const request = Buffer.from(encodeConsumeRequest({ ...range, offset, minOffset }));
     const { signal } = new AbortController();
     this.ask(
-      async (_, { doors }) => doors && consume(doors.tails, request, () => signal, undefined),
+      async (_, { services }) =>
+        services && consume(services.tails, request, () => signal, undefined),
       (outcome) => {
         if ("value" in outcome) {
           if (outcome.value === undefined) return;
@@ -89,7 +90,7 @@ export class ServerClients extends ReplicaClients<Host> {
     this.later(STREAM_PAUSE_MS, () => {
       const { machines } = this.cluster;
       const host = machines[below(this.random, machines.length)] as Host;
-      const { doors } = host;
+      const { services } = host;
       const stream: AppendStream = {};
       const length = 2 + below(this.random, STREAM_LENGTH_MAX);
       const gapMsMax = GAPS_MS_MAX[below(this.random, GAPS_MS_MAX.length)] ?? 0;
@@ -98,7 +99,7 @@ export class ServerClients extends ReplicaClients<Host> {
         at += below(this.random, gapMsMax + 1);
         this.world.after(at, () => {
           // The stream ends with the server process that receives it.
-          if (doors === undefined || host.doors !== doors) return;
+          if (services === undefined || host.services !== services) return;
           const value = `${name}.${count}#${position}`;
           const bytes = new TextEncoder().encode(value);
           const invokedAt = this.recorder.moment();

@@ -5,7 +5,7 @@ import { OneCluster, Participants } from "../checkers/index.ts";
 import { Cluster } from "../harness/index.ts";
 import { violationOf } from "../outcome.ts";
 import type { Swarm, World } from "../world/index.ts";
-import { type Doors, Host, type HostSite } from "./host.ts";
+import { type Services, Host, type HostSite } from "./host.ts";
 import { Rumours, type RumourOptions } from "./rumours.ts";
 import type { SimulatedSocket } from "./socket.ts";
 import { Wires } from "./wires.ts";
@@ -108,7 +108,7 @@ export class Fleet extends Cluster<Host> implements HostSite {
 
   /** Some processes are stopped with a signal instead; one that is still starting is killed. */
   override crash(host: Host, how: "kill" | "power"): void {
-    if (how === "kill" && host.doors !== undefined && chance(this.random, 0.3)) this.#stop(host);
+    if (how === "kill" && host.services !== undefined && chance(this.random, 0.3)) this.#stop(host);
     else host.crash(how);
   }
 
@@ -186,11 +186,14 @@ export class Fleet extends Cluster<Host> implements HostSite {
     this.restartLater(host, ms);
   }
 
-  #operate(random: Random, ask: (control: Doors["cluster"]["control"]) => Promise<unknown>): void {
+  #operate(
+    random: Random,
+    ask: (control: Services["cluster"]["control"]) => Promise<unknown>,
+  ): void {
     const host = this.machines[below(random, this.machines.length)] as Host;
     host.run(() => {
-      if (host.doors === undefined) return;
-      ask(host.doors.cluster.control).catch((error: unknown) => {
+      if (host.services === undefined) return;
+      ask(host.services.cluster.control).catch((error: unknown) => {
         if (!(error instanceof ProglogError)) throw error;
       });
     }, true);

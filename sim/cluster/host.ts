@@ -1,11 +1,11 @@
-import { Cluster } from "../../src/agent/cluster.ts";
+import { Cluster } from "../../src/agent/cluster/cluster.ts";
+import { openClusterLog } from "../../src/agent/cluster/forwarding.ts";
 import { openDataLog } from "../../src/agent/data-log.ts";
 import type { DataLog } from "../../src/agent/data-log.ts";
-import { openClusterLog } from "../../src/agent/forwarding.ts";
 import type { AgentPorts, MembersSeen } from "../../src/agent/ports.ts";
 import { ProglogError, silentObserver } from "../../src/base/index.ts";
 import type { ClusterLog, Replica } from "../../src/replica/index.ts";
-import { Tails } from "../../src/server/tails.ts";
+import { Tails } from "../../src/service/tails/tails.ts";
 import type { Site } from "../harness/index.ts";
 import { DiskMachine } from "../replica/machine.ts";
 import type { SimulatedSocket } from "./socket.ts";
@@ -16,7 +16,7 @@ const META_FILE = `${DATA_DIR}/meta.json`;
 const PORT = 8400;
 
 /** The interfaces of a server for clients and operators. */
-export interface Doors {
+export interface Services {
   readonly log: ClusterLog;
   readonly tails: Tails;
   readonly cluster: Cluster;
@@ -36,7 +36,7 @@ export class Host extends DiskMachine {
   /** The number of servers that it waits for before it creates a cluster. */
   expect: number;
   data: DataLog | undefined;
-  doors: Doors | undefined;
+  services: Services | undefined;
   /** Accepts a connection from another server. */
   accept: ((socket: SimulatedSocket) => void) | undefined;
   /** The machine has power, so its kernel responds even if no process runs. */
@@ -54,7 +54,7 @@ export class Host extends DiskMachine {
   }
 
   override get replica(): Replica | undefined {
-    return this.doors?.cluster.replica;
+    return this.services?.cluster.replica;
   }
 
   override get log(): DataLog["log"] | undefined {
@@ -62,7 +62,7 @@ export class Host extends DiskMachine {
   }
 
   override get served(): ClusterLog | undefined {
-    return this.doors?.log;
+    return this.services?.log;
   }
 
   get clusterId(): string {
@@ -85,20 +85,20 @@ export class Host extends DiskMachine {
    * Stops as after SIGTERM: transfers leadership, completes open requests, and closes everything.
    */
   async stop(): Promise<void> {
-    const { doors, data } = this;
+    const { services, data } = this;
     const { life } = this.process;
-    if (doors === undefined || data === undefined || this.#isStopping) return;
+    if (services === undefined || data === undefined || this.#isStopping) return;
     this.#isStopping = true;
-    await doors.cluster.retire();
-    doors.tails.close(new ProglogError("UNAVAILABLE", "the server is shutting down"));
-    await doors.cluster.close();
+    await services.cluster.retire();
+    services.tails.close(new ProglogError("UNAVAILABLE", "the server is shutting down"));
+    await services.cluster.close();
     await data.close();
     if (life === this.process.life) this.site.exited(this);
   }
 
   protected override close(how: "kill" | "power"): void {
     this.data = undefined;
-    this.doors = undefined;
+    this.services = undefined;
     this.accept = undefined;
     this.#isStopping = false;
     this.isPowered = how === "kill";
@@ -111,13 +111,19 @@ export class Host extends DiskMachine {
     const { clock, life } = this.process;
     const schedule = (task: () => void): void => void clock.after(0, task);
     const ports: AgentPorts = {
-      ...{ clock, random, schedule },
+      clock,
+      random,
+      schedule,
       dial: async ({ host }, { signal }) => (await this.#site.dial(this, host, signal)) as never,
     };
     const data = await openDataLog(
       {
-        ...{ dataDir: DATA_DIR, nodeName: this.name, clusterName: CLUSTER_NAME, fsync: "always" },
-        ...{ segmentBytes: this.segmentBytesMax, scrubBytesPerSecond: 256 * 1024 },
+        dataDir: DATA_DIR,
+        nodeName: this.name,
+        clusterName: CLUSTER_NAME,
+        fsync: "always",
+        segmentBytes: this.segmentBytesMax,
+        scrubBytesPerSecond: 256 * 1024,
       },
       { disk: this.disk, onFailure, hasOthers: true, waitsIfNew: true, ports },
     );
@@ -134,13 +140,17 @@ export class Host extends DiskMachine {
       },
       status: { describe: () => this.#describe(), stands: () => undefined },
       catchUpBytesPerSecond: this.site.swarm.catchUpBytesPerSecond,
-      ...{ expect: this.expect, onFailure, onRemoved: onFailure, ports },
-      ...{ timing: this.timing, observer: this.observer },
+      expect: this.expect,
+      onFailure,
+      onRemoved: onFailure,
+      ports,
+      timing: this.timing,
+      observer: this.observer,
     });
     if (life !== this.process.life) return;
-    const { replica, links, departure } = cluster;
-    const log = openClusterLog({ replica, calls: links.calls, departure }, silentObserver, ports);
-    this.doors = { log, tails: new Tails(log, clock, schedule), cluster };
+    const { replica, links, appendDrain } = cluster;
+    const log = openClusterLog({ replica, calls: links.calls, appendDrain }, silentObserver, ports);
+    this.services = { log, tails: new Tails(log, clock, schedule), cluster };
     this.accept = (socket) => links.protocol.accept(socket as never);
     cluster.begin(this.#site.gossip(this), `${this.name}:${PORT}`, Promise.resolve());
   }

@@ -135,7 +135,10 @@ export class Consumer {
     const { protocolName } = reply;
     const event = {
       ...({ kind: "sync", memberId: this.memberId, instanceId: this.settings.instanceId } as const),
-      ...{ generationId: this.generation, protocolType: "consumer", protocolName, assignments },
+      generationId: this.generation,
+      protocolType: "consumer",
+      protocolName,
+      assignments,
     };
     this.#call(event, this.settings.rebalanceTimeoutMs + 5_000, (body, term, sentAtMs) => {
       if (body?.kind !== "sync") {

@@ -2,7 +2,6 @@ import { crc32 } from "node:zlib";
 import {
   below,
   chance,
-  limits,
   NO_MEMBERS,
   silentObserver,
   type Configuration,
@@ -22,6 +21,7 @@ import {
 import type { VoteFacts } from "../checkers/index.ts";
 import { FaultDisk } from "../disk/index.ts";
 import { Machine, type Site } from "../harness/index.ts";
+import * as limits from "../limits.ts";
 import { damageDisk } from "./damage.ts";
 import { DurableEnd, durableVote, type LastEntry } from "./disk-log.ts";
 
@@ -188,7 +188,11 @@ export class ReplicaMachine extends DiskMachine {
     for (const parent of ["/", "/data", "/data/logs"]) await disk.syncDirectory(parent);
     const producers = new ProducerTable();
     const log = await Log.open({
-      ...{ directory: DIRECTORY, disk, clock, random, state: producers },
+      directory: DIRECTORY,
+      disk,
+      clock,
+      random,
+      state: producers,
       initial: { configuration: this.#initial, vote: 0 },
       scrubBytesPerSecond: 256 * 1024,
       freeBytesMin: 0,
@@ -201,8 +205,13 @@ export class ReplicaMachine extends DiskMachine {
     this.log = log;
     this.#producers = producers;
     const replica = await Replica.start({
-      ...{ log, producers, replicaId: this.replicaId, clock, random },
-      ...{ timing: this.timing, observer: this.observer },
+      log,
+      producers,
+      replicaId: this.replicaId,
+      clock,
+      random,
+      timing: this.timing,
+      observer: this.observer,
       describe: () => {
         return {
           clusterId: "c",

@@ -7,51 +7,53 @@
  */
 import type { Violation } from "../checkers/index.ts";
 
-import { aBA, replacedOnItsWay } from "./a-b-a.ts";
-import { cutAndPower } from "./cut.ts";
-import { cutWithoutRoom, markerWithoutRoom } from "./cut-without-room.ts";
-import { crashInCatchUp } from "./catch-up.ts";
-import { damagedAndBehind } from "./damaged-and-behind.ts";
-import { damagedVoter, forgottenVote } from "./damaged-voter.ts";
-import { deletions, uncommittedDeletion } from "./deletions.ts";
-import { markerInstallation, shortLog } from "./engine.ts";
-import { diskFromBefore } from "./disk-from-before.ts";
-import { figure8 } from "./figure-8.ts";
+import type * as serverScripts from "./cluster/servers.ts";
+import { damagedVoter, forgottenVote } from "./core/damaged-voter.ts";
+import { figure8 } from "./core/figure-8.ts";
+import { jointLeaders } from "./core/joint-leaders.ts";
+import { lateAcknowledgement } from "./core/late-acknowledgement.ts";
+import { lateRound } from "./core/late-round.ts";
+import { lateVotes } from "./core/late-votes.ts";
+import { longerLog } from "./core/longer-log.ts";
+import { lowProbe } from "./core/low-probe.ts";
+import { oldSnapshot } from "./core/old-snapshot.ts";
+import { slowApplier } from "./core/slow-applier.ts";
+import { termNotDurable } from "./core/term-not-durable.ts";
+import { twoChanges } from "./core/two-changes.ts";
+import { voteThenCrash } from "./core/vote-then-crash.ts";
+import { cutAndPower } from "./log/cut.ts";
+import { markerInstallation, shortLog } from "./log/engine.ts";
+import { fullDisk } from "./log/full-disk.ts";
+import { retentionAfterDeletion } from "./log/retention.ts";
+import { aBA, replacedOnItsWay } from "./replica/a-b-a.ts";
+import { crashInCatchUp } from "./replica/catch-up.ts";
+import { cutWithoutRoom, markerWithoutRoom } from "./replica/cut-without-room.ts";
+import { damagedAndBehind } from "./replica/damaged-and-behind.ts";
+import { deletions, uncommittedDeletion } from "./replica/deletions.ts";
+import { diskFromBefore } from "./replica/disk-from-before.ts";
 import {
   readAfterAPause,
   readByAMinority,
   readOverADivergentLog,
   readWhileMembersChange,
-} from "./fresh-reads.ts";
-import { fullDisk } from "./full-disk.ts";
-import { hangingDisk } from "./hanging-disk.ts";
-import { jointLeaders } from "./joint-leaders.ts";
-import { lateAcknowledgement } from "./late-acknowledgement.ts";
-import { lateMarkers, markerWhileApplying } from "./late-markers.ts";
-import { lateRound } from "./late-round.ts";
-import { lateVotes } from "./late-votes.ts";
-import { ledAgain } from "./led-again.ts";
-import { livingNamesake } from "./living-namesake.ts";
-import { longerLog } from "./longer-log.ts";
-import { lostMarker } from "./lost-marker.ts";
-import { lowProbe } from "./low-probe.ts";
-import { mendedBehindLeader, mendedEnd } from "./mended-end.ts";
-import { mendedLeader } from "./mended-leader.ts";
-import { oldSnapshot } from "./old-snapshot.ts";
-import { oneTurn } from "./one-turn.ts";
+} from "./replica/fresh-reads.ts";
+import { hangingDisk } from "./replica/hanging-disk.ts";
+import { lateMarkers, markerWhileApplying } from "./replica/late-markers.ts";
+import { ledAgain } from "./replica/led-again.ts";
+import { livingNamesake } from "./replica/living-namesake.ts";
+import { lostMarker } from "./replica/lost-marker.ts";
+import { mendedBehindLeader, mendedEnd } from "./replica/mended-end.ts";
+import { mendedLeader } from "./replica/mended-leader.ts";
+import { oneTurn } from "./replica/one-turn.ts";
 import {
   newcomerAfterRewrites,
   powerWhileRewriting,
   removedAndRepaired,
   uncommittedRemoval,
-} from "./removed-records.ts";
-import { removedSuccessor } from "./removed-successor.ts";
-import { retentionAfterDeletion } from "./retention.ts";
-import type * as serverScripts from "./servers.ts";
-import { sharedProducer } from "./shared-producer.ts";
-import { slowApplier } from "./slow-applier.ts";
-import { takenBack } from "./taken-back.ts";
-import { termNotDurable } from "./term-not-durable.ts";
+} from "./replica/removed-records.ts";
+import { removedSuccessor } from "./replica/removed-successor.ts";
+import { sharedProducer } from "./replica/shared-producer.ts";
+import { takenBack } from "./replica/taken-back.ts";
 import {
   appendsTogether,
   firstRecordAfterFailover,
@@ -59,10 +61,8 @@ import {
   topicKeepsSegments,
   truncatedParts,
   uncommittedTopics,
-} from "./topics.ts";
-import { twoChanges } from "./two-changes.ts";
-import { voteThenCrash } from "./vote-then-crash.ts";
-import { clockIn1970, clockMonthAhead, clockYearsAhead } from "./wrong-clocks.ts";
+} from "./replica/topics.ts";
+import { clockIn1970, clockMonthAhead, clockYearsAhead } from "./replica/wrong-clocks.ts";
 
 type Scenario = () => readonly Violation[] | Promise<readonly Violation[]>;
 
@@ -135,7 +135,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
 async function onServers(
   play: (scripts: typeof serverScripts) => Promise<readonly Violation[]>,
 ): Promise<readonly Violation[]> {
-  return play(await import("./servers.ts"));
+  return play(await import("./cluster/servers.ts"));
 }
 
 /** Plays a scenario and returns its violations. */

@@ -14,7 +14,7 @@ import { connect } from "../client/index.ts";
 import { realDisk } from "../log/index.ts";
 import type { Disk } from "../log/index.ts";
 import { startAgent } from "./agent.ts";
-import { completeConfig } from "./config.ts";
+import { completeConfig } from "./config/config.ts";
 import { openDataLog } from "./data-log.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text);

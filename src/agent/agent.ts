@@ -5,26 +5,26 @@ import type { Profile } from "../gossip/index.ts";
 import type { Disk } from "../log/index.ts";
 import type { Membership } from "../membership/index.ts";
 import type { Replica, ReplicaTiming } from "../replica/index.ts";
-import { Tails } from "../server/index.ts";
-import type { ClusterCommitLog } from "../server/index.ts";
-import { Cluster, LOG_NAME } from "./cluster.ts";
-import { completeConfig } from "./config.ts";
+import { Tails } from "../service/index.ts";
+import type { ClusterCommitLog } from "../service/index.ts";
+import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
+import { openClusterLog } from "./cluster/forwarding.ts";
+import { AgentGossip, hadOthers } from "./cluster/gossip.ts";
+import { Leaderless } from "./cluster/readiness.ts";
+import { seedRetention } from "./cluster/retention-seed.ts";
+import { completeConfig } from "./config/config.ts";
+import { warnOfFormerDataDir } from "./config/default-data-dir.ts";
+import { defaultNodeName } from "./config/settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
 import { openDataLog } from "./data-log.ts";
-import { warnOfFormerDataDir } from "./default-data-dir.ts";
-import { Doors, HealthDoor } from "./doors.ts";
-import type { KafkaListener } from "./doors.ts";
-import { openClusterLog } from "./forwarding.ts";
-import { AgentGossip, hadOthers } from "./gossip.ts";
+import { Listeners, HealthListener } from "./listeners.ts";
+import type { KafkaListener } from "./listeners.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
 import type { ObservationOptions } from "./observation.ts";
-import { Parts } from "./parts.ts";
-import { Leaderless } from "./standing.ts";
-import { seedRetention } from "./retention-seed.ts";
 import { Security } from "./security.ts";
-import { defaultNodeName } from "./settings.ts";
-import type { AgentConfig } from "./settings.ts";
 import { Status } from "./status.ts";
 import type { Readiness } from "./status.ts";
+import { StopStack } from "./stop-stack.ts";
 
 export interface AgentOptions extends ObservationOptions {
   /**
@@ -91,11 +91,11 @@ export async function startAgent(
   options: AgentOptions = {},
 ): Promise<Agent> {
   const config = completeConfig(settings);
-  const parts = new Parts();
+  const stops = new StopStack();
   try {
-    return await start(config, options, parts);
+    return await start(config, options, stops);
   } catch (error) {
-    await parts.stop();
+    await stops.stop();
     throw error;
   }
 }
@@ -108,10 +108,10 @@ async function checkSecurity(config: AgentConfig): Promise<void> {
 }
 
 /** Starts the parts in order. Each needs those before it. */
-async function start(config: AgentConfig, options: AgentOptions, parts: Parts): Promise<Agent> {
+async function start(config: AgentConfig, options: AgentOptions, stops: StopStack): Promise<Agent> {
   const { signal, disk } = options;
   const telemetry = startObservation(config, config.nodeName || defaultNodeName(), options);
-  parts.started(() => telemetry.close());
+  stops.started(() => telemetry.close());
   const { observer, observesCalls } = telemetry;
   if (disk === undefined) warnOfFormerDataDir(config.dataDir, observer);
   const status = new Status(config, options.onFailure);
@@ -130,21 +130,21 @@ async function start(config: AgentConfig, options: AgentOptions, parts: Parts): 
       return render();
     });
   const heard = hearingSyncs(observer, (seconds) => spans.synced(seconds));
-  const health = await HealthDoor.open(config, {
+  const health = await HealthListener.open(config, {
     observer,
     readiness: () => status.readiness,
     metrics,
   });
-  parts.started(() => health?.close() ?? Promise.resolve());
+  stops.started(() => health?.close() ?? Promise.resolve());
   await checkSecurity(config);
   const data = await openDataLog(config, { observer: heard, disk, onFailure, ...startsAs(config) });
-  parts.started(() => data.close());
+  stops.started(() => data.close());
   status.opened(data);
   signal?.throwIfAborted();
 
   const { clusterName, name, replicaId } = data.directory.meta;
   const security = await Security.open(config, { clusterName, name, logName: LOG_NAME, observer });
-  parts.started(() => {
+  stops.started(() => {
     security.close();
     return Promise.resolve();
   });
@@ -168,22 +168,22 @@ async function start(config: AgentConfig, options: AgentOptions, parts: Parts): 
     catchUpBytesPerSecond: config.catchUpBytesPerSecond,
     timing: options.timing,
   });
-  parts.started(() => cluster.close());
+  stops.started(() => cluster.close());
   const { replica } = cluster;
   await seedRetention(replica, config, observer);
   signal?.throwIfAborted();
 
-  const { departure } = cluster;
+  const { appendDrain } = cluster;
   const { calls } = cluster.links;
-  const commitLog = openClusterLog({ replica, calls, departure }, observer, {
+  const commitLog = openClusterLog({ replica, calls, appendDrain }, observer, {
     trace: (call) => spans.begin(() => call.child("log.append")),
     resumeTrace: (traceparent) =>
       spans.begin(() => telemetry.resumeTrace(traceparent, "log.forwarded")),
   });
   const tails = new Tails(commitLog);
   const leaderless = new Leaderless(replica, tails);
-  parts.started(() => leaderless.close());
-  const doors = new Doors(config, {
+  stops.started(() => leaderless.close());
+  const listeners = new Listeners(config, {
     tails,
     name,
     control: cluster.control,
@@ -198,43 +198,43 @@ async function start(config: AgentConfig, options: AgentOptions, parts: Parts): 
     calls: observesCalls ? observer : undefined,
     metrics,
   });
-  drain = () => doors.drain();
-  collectLag = () => doors.collectLag();
-  cluster.manageGroups(doors.groups);
+  drain = () => listeners.drain();
+  collectLag = () => listeners.collectLag();
+  cluster.manageGroups(listeners.groups);
   telemetry.onCollect(() => {
     cluster.collect();
     const gauges = {
       ...status.gauges(commitLog),
       followers: tails.count,
-      connections: doors.connections,
-      appends_in_flight: departure.inFlight,
+      connections: listeners.connections,
+      appends_in_flight: appendDrain.inFlight,
     };
     for (const [name, value] of Object.entries(gauges)) observer.gauge(name, value);
   });
-  parts.started(() => doors.close());
-  await doors.open();
-  const { rpcAddress, httpAddress, externalAddress, kafkaAddress } = doors;
+  stops.started(() => listeners.close());
+  await listeners.open();
+  const { rpcAddress, httpAddress, externalAddress, kafkaAddress } = listeners;
   signal?.throwIfAborted();
 
   const addressed = status.advertised(rpcAddress, httpAddress);
-  const facts = { name, replicaId, ...addressed, kafkaAddress: doors.advertisedKafka };
+  const facts = { name, replicaId, ...addressed, kafkaAddress: listeners.advertisedKafka };
   const gossip = await AgentGossip.start(config, facts, {
     observer,
     onConflictLost: onFailure,
     profile: options.gossipProfile,
     // A failure is reported by the promise of `close`.
-    onLeaveAsked: () => void parts.stop().catch(() => undefined),
+    onLeaveAsked: () => void stops.stop().catch(() => undefined),
   });
-  parts.started(() => gossip.close());
+  stops.started(() => gossip.close());
   signal?.throwIfAborted();
   cluster.begin(gossip.membership, facts.rpcAddress, gossip.firstJoin);
   // A stop begins with the last of these: not ready, hand over the leadership, complete running calls.
-  parts.started(() => doors.drain());
-  parts.started(() => cluster.retire());
+  stops.started(() => listeners.drain());
+  stops.started(() => cluster.retire());
 
   const whenReady = new Promise<void>((resolve) => {
     status.onChange((isReady) => {
-      doors.setServing(isReady);
+      listeners.setServing(isReady);
       health?.setReady(isReady);
       if (isReady) resolve();
     });
@@ -242,20 +242,26 @@ async function start(config: AgentConfig, options: AgentOptions, parts: Parts): 
   health?.setStarted();
   status.listening(rpcAddress, httpAddress);
   const whenClosing = new Promise<void>((resolve) => {
-    parts.started(() => {
+    stops.started(() => {
       status.closing();
       resolve();
       return Promise.resolve();
     });
   });
-  const close = (): Promise<void> => parts.stop();
+  const close = (): Promise<void> => stops.stop();
   const { dataDir } = config;
   const { membership, address: gossipAddress } = gossip;
   const healthAddress = health?.address;
   const forClients = { rpcAddress, httpAddress, externalAddress, kafkaAddress };
   const inside = { commitLog, membership, replica };
   return {
-    ...{ ...forClients, gossipAddress, healthAddress, dataDir, ...inside, whenReady, whenClosing },
+    ...forClients,
+    gossipAddress,
+    healthAddress,
+    dataDir,
+    ...inside,
+    whenReady,
+    whenClosing,
     get readiness() {
       return status.readiness;
     },

@@ -1,15 +1,15 @@
 import { access } from "node:fs/promises";
 import * as path from "node:path";
-import { inflateInPieces } from "../compression/index.ts";
 import { NO_MEMBERS, ProglogError, soleVoter } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
+import { inflateInPieces } from "../compression/index.ts";
 import { Log, openDataDirectory, syncDirectory } from "../log/index.ts";
 import type { DataDirectory, Disk } from "../log/index.ts";
 import { ProducerTable, Replica } from "../replica/index.ts";
 import type { ReplicaOptions } from "../replica/index.ts";
+import { defaultNodeName } from "./config/settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
 import type { AgentPorts } from "./ports.ts";
-import type { AgentConfig } from "./settings.ts";
-import { defaultNodeName } from "./settings.ts";
 
 export type DataLogSettings = Pick<
   AgentConfig,

@@ -28,7 +28,7 @@
  * Signals, exit codes and messages for people belong to the command line (`cli/`).
  */
 export { type Agent, type AgentOptions, letHeapGrow, startAgent } from "./agent.ts";
-export { completeConfig, type ConfigSources, loadConfig } from "./config.ts";
+export { completeConfig, type ConfigSources, loadConfig } from "./config/config.ts";
 export {
   type DataLog,
   type DataLogOptions,
@@ -36,9 +36,15 @@ export {
   openDataLog,
   startReplica,
 } from "./data-log.ts";
-export type { KafkaListener } from "./doors.ts";
-export { type AgentConfig, keyOf, type Setting, type SettingName, SETTINGS } from "./settings.ts";
+export type { KafkaListener } from "./listeners.ts";
+export {
+  type AgentConfig,
+  keyOf,
+  type Setting,
+  type SettingName,
+  SETTINGS,
+} from "./config/settings.ts";
 export { type RecoveredLog, recoverDataLog } from "./recover.ts";
 export type { Readiness } from "./status.ts";
-export { parseAddress } from "./values.ts";
+export { parseAddress } from "./config/values.ts";
 export { IpcClient, type IpcMember } from "../transport/index.ts";

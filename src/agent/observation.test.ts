@@ -24,7 +24,7 @@ import { connect } from "../client/index.ts";
 import { DEFINITIONS } from "../telemetry/index.ts";
 import { startAgent } from "./agent.ts";
 import type { Agent, AgentOptions } from "./agent.ts";
-import type { AgentConfig } from "./settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
 
 type Line = Readonly<Record<string, unknown>>;
 

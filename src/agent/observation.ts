@@ -1,8 +1,9 @@
-import { limits, systemClock } from "../base/index.ts";
+import { systemClock } from "../base/index.ts";
 import type { CallObserver, Clock, Observer, Span } from "../base/index.ts";
 import { startTelemetry } from "../telemetry/index.ts";
 import type { LineSink, Telemetry, TelemetryOptions } from "../telemetry/index.ts";
-import type { AgentConfig } from "./settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
+import * as limits from "./limits.ts";
 
 /** Options for logs, metrics and traces that are not settings. */
 export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporters" | "env"> {

@@ -1,7 +1,8 @@
-import { limits, ProglogError, systemClock } from "../base/index.ts";
+import { ProglogError, systemClock } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { recoverAlone } from "../replica/index.ts";
 import { openDataLog } from "./data-log.ts";
+import * as limits from "./limits.ts";
 
 /** The result of `recoverDataLog`. */
 export interface RecoveredLog {

@@ -5,7 +5,7 @@ import { describe, test } from "node:test";
 import { makeFolder } from "../../test/support/program.ts";
 import { createAuthority, issueCertificate } from "../auth/index.ts";
 import { silentObserver } from "../base/index.ts";
-import { completeConfig } from "./config.ts";
+import { completeConfig } from "./config/config.ts";
 import { Security } from "./security.ts";
 
 const OPTIONS = { clusterName: "c", logName: "default", observer: silentObserver };

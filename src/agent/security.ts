@@ -13,13 +13,14 @@ import {
   Users,
 } from "../auth/index.ts";
 import type { IdentityRules, Policy, TlsMaterial } from "../auth/index.ts";
-import { decodeText, limits, ProglogError } from "../base/index.ts";
+import { decodeText, ProglogError } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import type { Authentication } from "../kafka/index.ts";
-import { Gate } from "../server/index.ts";
+import { Gate } from "../service/index.ts";
 import type { TlsListenerOptions } from "../transport/index.ts";
-import { keyOf } from "./settings.ts";
-import type { AgentConfig } from "./settings.ts";
+import { keyOf } from "./config/settings.ts";
+import type { AgentConfig } from "./config/settings.ts";
+import * as limits from "./limits.ts";
 
 export interface SecurityOptions {
   /** The cluster name in the data directory. Certificates of servers must have it. */

@@ -1,8 +1,8 @@
 import type { ProglogError } from "../base/index.ts";
 import type { ServerDescription } from "../replica/index.ts";
-import type { CommitLog } from "../server/index.ts";
+import type { CommitLog } from "../service/index.ts";
+import type { AgentConfig } from "./config/settings.ts";
 import type { DataLog } from "./data-log.ts";
-import type { AgentConfig } from "./settings.ts";
 
 /** Whether clients should use a server, or the reason why not. */
 export type Readiness =
@@ -18,7 +18,7 @@ export class Status {
   /** Why the process is not ready: it is starting, is shutting down, or has failed. */
   #reason: string | undefined = "the server is starting";
   /** Why the server is not ready as a member of its cluster. */
-  #standing: string | undefined;
+  #clusterReason: string | undefined;
   #wasReady = false;
   #listener: ((isReady: boolean) => void) | undefined;
 
@@ -33,7 +33,7 @@ export class Status {
 
   /** Sets why the server is not ready as a member of its cluster; undefined if it is ready. */
   stands(reason: string | undefined): void {
-    this.#standing = reason;
+    this.#clusterReason = reason;
     this.#notify();
   }
 
@@ -74,7 +74,7 @@ export class Status {
   }
 
   get readiness(): Readiness {
-    const reason = this.#reason ?? this.#standing;
+    const reason = this.#reason ?? this.#clusterReason;
     return reason === undefined ? { ready: true } : { ready: false, reason };
   }
 

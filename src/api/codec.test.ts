@@ -324,8 +324,10 @@ test("the messages of batches: encoded and decoded", () => {
 });
 
 const DECODERS = Object.entries({
-  ...{ ProduceRequest: api.decodeProduceRequest, ProduceResponse: api.decodeProduceResponse },
-  ...{ ConsumeRequest: api.decodeConsumeRequest, ConsumeResponse: api.decodeConsumeResponse },
+  ProduceRequest: api.decodeProduceRequest,
+  ProduceResponse: api.decodeProduceResponse,
+  ConsumeRequest: api.decodeConsumeRequest,
+  ConsumeResponse: api.decodeConsumeResponse,
   ProduceBatchRequest: api.decodeProduceBatchRequest,
   ProduceBatchResponse: api.decodeProduceBatchResponse,
   ConsumeBatchResponse: api.decodeConsumeBatchResponse,

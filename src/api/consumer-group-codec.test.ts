@@ -21,7 +21,11 @@ test("requests and answers about consumer groups are decoded as they were encode
     assert.deepEqual(codec.decodeRequest(codec.encodeRequest(request)), request);
   }
   const details: ControlMethods["DescribeGroup"]["response"] = {
-    ...{ name: "g", state: "Stable", protocolType: "consumer", lagRecords: 2, omitted: 3 },
+    name: "g",
+    state: "Stable",
+    protocolType: "consumer",
+    lagRecords: 2,
+    omitted: 3,
     // An empty text and null are different.
     members: ["", null].map((instanceId) => ({
       id: "m",
@@ -30,7 +34,12 @@ test("requests and answers about consumer groups are decoded as they were encode
       clientHost: "h",
     })),
     partitions: [0, null].map((committed) => ({
-      ...{ topic: "t", partition: 1, committed, end: 2, lagRecords: committed, member: null },
+      topic: "t",
+      partition: 1,
+      committed,
+      end: 2,
+      lagRecords: committed,
+      member: null,
     })),
   };
   assert.deepEqual(DescribeGroup.decodeResponse(DescribeGroup.encodeResponse(details)), details);

@@ -156,7 +156,10 @@ export const CONSUMER_GROUP_CODECS: Codecs = {
   ResetGroup: {
     encodeRequest: ({ group, topic, partition, to, log }) =>
       encode(wire.ResetGroupRequestSchema, {
-        ...{ group, topic, log, to: positionToWire(to) },
+        group,
+        topic,
+        log,
+        to: positionToWire(to),
         ...(partition !== undefined && { partition }),
       }),
     decodeRequest: (bytes) => {
@@ -194,14 +197,21 @@ export const CONSUMER_GROUP_CODECS: Codecs = {
 function encodeDetails(details: GroupDetails): Buffer {
   const { name, state, protocolType, omitted } = details;
   return encode(wire.DescribeGroupResponseSchema, {
-    ...{ name, state, protocolType, omitted },
+    name,
+    state,
+    protocolType,
+    omitted,
     lagRecords: BigInt(details.lagRecords),
     members: details.members.map(({ id, instanceId, clientId, clientHost }) => ({
-      ...{ id, clientId, clientHost },
+      id,
+      clientId,
+      clientHost,
       ...(instanceId !== null && { instanceId }),
     })),
     partitions: details.partitions.map(({ topic, partition, end, member, ...rest }) => ({
-      ...{ topic, partition, end: BigInt(end) },
+      topic,
+      partition,
+      end: BigInt(end),
       ...(rest.committed !== null && { committed: BigInt(rest.committed) }),
       ...(rest.lagRecords !== null && { lagRecords: BigInt(rest.lagRecords) }),
       ...(member !== null && { member }),
@@ -213,13 +223,19 @@ function decodeDetails(bytes: Uint8Array): GroupDetails {
   const details = decode(wire.DescribeGroupResponseSchema, bytes);
   const { name, state, protocolType, omitted } = details;
   return {
-    ...{ name, state, protocolType },
+    name,
+    state,
+    protocolType,
     lagRecords: safe(details.lagRecords, "lag_records"),
     members: details.members.map(({ id, instanceId, clientId, clientHost }) => ({
-      ...{ id, instanceId: instanceId ?? null, clientId, clientHost },
+      id,
+      instanceId: instanceId ?? null,
+      clientId,
+      clientHost,
     })),
     partitions: details.partitions.map(({ topic, partition, member = null, ...rest }) => ({
-      ...{ topic, partition },
+      topic,
+      partition,
       committed: nullable(rest.committed, "committed"),
       end: safe(rest.end, "end"),
       lagRecords: nullable(rest.lagRecords, "lag_records"),

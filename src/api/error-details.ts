@@ -1,6 +1,7 @@
 import { Metadata } from "@grpc/grpc-js";
-import { limits, outOfRangeMessage, ProglogError } from "../base/index.ts";
+import { outOfRangeMessage, ProglogError } from "../base/index.ts";
 import type { ErrorDetails } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import { lengthDelimitedSize, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
 import { codeOfGrpcStatus, isErrorCode, WIRE_STATUS } from "./status.ts";
 

@@ -30,7 +30,7 @@ export type * from "./consumer-group-codec.ts";
 export * from "./control-codec.ts";
 export { CLUSTER_FILE_DESCRIPTOR, LOG_FILE_DESCRIPTOR } from "./methods.ts";
 export * from "./error-details.ts";
-export * from "./group-codec.ts";
+export * from "./produce-groups-codec.ts";
 export * from "./json.ts";
 export * from "./methods.ts";
 export * from "./produce-codec.ts";

@@ -1,5 +1,6 @@
 import { isUtf8 } from "node:buffer";
-import { isError, limits, ProglogError } from "../base/index.ts";
+import { isError, ProglogError } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 const QUOTE = 0x22;
 const BACKSLASH = 0x5c;

@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeBatch, limits, RecordCursor } from "../base/index.ts";
+import { encodeBatch, RecordCursor } from "../base/index.ts";
 import type { RecordInput } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import { recordToJsonPieces } from "./record-json-pieces.ts";
 import { recordToJson } from "./record-json.ts";
 

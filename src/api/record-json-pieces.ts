@@ -1,6 +1,7 @@
 import { isUtf8 } from "node:buffer";
-import { limits, VarintReader } from "../base/index.ts";
+import { VarintReader } from "../base/index.ts";
 import type { RecordCursor } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 type Pieces = Generator<string, void, undefined>;
 

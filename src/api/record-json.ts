@@ -4,7 +4,6 @@
  * again unchanged.
  */
 import { isUtf8 } from "node:buffer";
-import { limits } from "../base/index.ts";
 import type { DecodedRecord, RecordHeader, RecordInput } from "../base/index.ts";
 import { decodeBase64, encodeBase64 } from "./base64.ts";
 import {
@@ -19,6 +18,7 @@ import {
   refuseUnknownFields,
 } from "./json.ts";
 import type { JsonObject } from "./json.ts";
+import * as limits from "./limits.ts";
 
 export const RECORD_FIELDS: readonly string[] = [
   "value",

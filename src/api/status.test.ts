@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Metadata, status as grpcStatus } from "@grpc/grpc-js";
-import { ERROR_CODES, limits, offsetOutOfRange, ProglogError, spanErrorOf } from "../base/index.ts";
+import { ERROR_CODES, offsetOutOfRange, ProglogError, spanErrorOf } from "../base/index.ts";
 import type { ErrorCode } from "../base/index.ts";
 import { Log } from "./gen/log/v1/log_pb.ts";
 import {
@@ -13,6 +13,7 @@ import {
   toServiceError,
   WIRE_STATUS,
 } from "./index.ts";
+import * as limits from "./limits.ts";
 
 const CODES = Object.keys(ERROR_CODES) as ErrorCode[];
 

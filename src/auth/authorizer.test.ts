@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 import { ProglogError } from "../base/index.ts";
 import { AuthorizedCaller, Authorizer } from "./authorizer.ts";
 import type { Identity } from "./identity.ts";
-import { DEFAULT_MODEL, parsePolicy } from "./policy.ts";
+import { DEFAULT_MODEL, parsePolicy } from "./policy/policy.ts";
 
 const PRODUCE = ["produce"] as const;
 const USE = ["produce", "consume"] as const;

@@ -4,8 +4,8 @@ import { TLSSocket } from "node:tls";
 import { ProglogError } from "../base/index.ts";
 import { identityOf } from "./identity.ts";
 import type { Identity, IdentityRules } from "./identity.ts";
-import { ANY_LOG, namesOf } from "./policy.ts";
-import type { Action, Policy } from "./policy.ts";
+import { ANY_LOG, namesOf } from "./policy/policy.ts";
+import type { Action, Policy } from "./policy/policy.ts";
 import type { Current } from "./reloaded.ts";
 
 const ANONYMOUS = "anonymous";

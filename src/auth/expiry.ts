@@ -1,5 +1,6 @@
-import { limits, silentObserver, systemClock } from "../base/index.ts";
+import { silentObserver, systemClock } from "../base/index.ts";
 import type { Clock, Labels, Observer } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
 import type { TlsMaterial, TlsRole } from "./tls.ts";
 

@@ -22,7 +22,11 @@ describe("identity", () => {
     const authority = await createAuthority("ca");
     const client = await issueCertificate({ authority, kind: "client", name: "root" });
     const peer = await issueCertificate({
-      ...{ authority, kind: "peer", name: "a", clusterName: "proglog", hosts: ["a.example"] },
+      authority,
+      kind: "peer",
+      name: "a",
+      clusterName: "proglog",
+      hosts: ["a.example"],
     });
     const server = await issueCertificate({ authority, kind: "server", name: "s.example" });
     const ofClients = { ...RULES, clientAuthorities: [new X509Certificate(authority.cert)] };
@@ -138,7 +142,10 @@ describe("identity", () => {
   test("a certificate for all servers is a server's only where that is allowed", async () => {
     const authority = await createAuthority("ca");
     const { cert } = await issueCertificate({
-      ...{ authority, kind: "peer", name: "*", clusterName: "proglog" },
+      authority,
+      kind: "peer",
+      name: "*",
+      clusterName: "proglog",
     });
     const certificate = new X509Certificate(cert);
     assert.equal(certificate.subjectAltName, "URI:spiffe://proglog/node/*");
@@ -158,7 +165,9 @@ describe("identity", () => {
       );
     }
     assert.deepEqual(named("CN=x", "URI:spiffe://proglog/node/a", rules), {
-      ...{ kind: "peer", subject: "node:a", name: "a" },
+      kind: "peer",
+      subject: "node:a",
+      name: "a",
     });
     assert.equal(
       named("CN=*", "DNS:*", rules).kind,

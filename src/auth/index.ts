@@ -40,7 +40,7 @@ export {
   type IdentityRules,
 } from "./identity.ts";
 export { readAuthorities, readPair, type PemSource } from "./pem.ts";
-export { DEFAULT_MODEL, parsePolicy, type Action, type Policy } from "./policy.ts";
+export { DEFAULT_MODEL, parsePolicy, type Action, type Policy } from "./policy/policy.ts";
 export { Reloaded, type ReloadedOptions } from "./reloaded.ts";
 export { Passwords, type SaslExchange, type SaslStep } from "./sasl.ts";
 export { openTlsFiles, type TlsMaterial, type TlsPaths } from "./tls.ts";

@@ -114,7 +114,10 @@ describe("files that are read again", () => {
     symlinkSync("data/file", join(folder, "file"));
     const load = ([content]: readonly Buffer[]): string => String(content);
     const files = await Reloaded.open({
-      ...{ name: "file", paths: [join(folder, "file")], load, clock: still },
+      name: "file",
+      paths: [join(folder, "file")],
+      load,
+      clock: still,
     });
     t.after(() => files.close());
     symlinkSync("v2", join(folder, "data-new"));

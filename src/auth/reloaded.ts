@@ -1,6 +1,7 @@
 import { readFile, stat } from "node:fs/promises";
-import { isShortage, limits, ProglogError, silentObserver, systemClock } from "../base/index.ts";
+import { isShortage, ProglogError, silentObserver, systemClock } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 export interface ReloadedOptions<T> {
   /** The prefix of events and metrics: `policy` gives `policy.reloaded` and `policy.refused`. */

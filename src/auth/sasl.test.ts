@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
 import { Passwords } from "./sasl.ts";
 import { userLine, Users } from "./users.ts";

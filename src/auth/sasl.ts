@@ -1,5 +1,6 @@
 import { randomBytes, timingSafeEqual } from "node:crypto";
-import { limits, ProglogError, Turns } from "../base/index.ts";
+import { ProglogError, Semaphore } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
 import { keysOfSalted, readOpening, ScramExchange } from "./scram.ts";
 import { shown } from "./shown.ts";
@@ -33,7 +34,7 @@ const PLAIN_MECHANISM = "SCRAM-SHA-256";
 export class Passwords {
   readonly #users: Current<Users>;
   /** PBKDF2 shares Node's thread pool with the files of the log. */
-  readonly #turns = new Turns(limits.passwordChecksMax);
+  readonly #turns = new Semaphore(limits.passwordChecksMax);
   #waiting = 0;
 
   constructor(users: Current<Users>) {

@@ -1,7 +1,8 @@
 import { createHmac, pbkdf2, randomBytes } from "node:crypto";
 import { promisify } from "node:util";
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import { isClientName } from "./identity.ts";
+import * as limits from "./limits.ts";
 import { keysOfSalted } from "./scram.ts";
 import type { ScramKeys } from "./scram.ts";
 import { shown } from "./shown.ts";

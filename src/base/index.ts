@@ -9,18 +9,18 @@
  *
  * Nothing here is specific to logs, networks or files.
  */
-export type * from "./append.ts";
+export type * from "./records/append.ts";
 export { Arena, type Piece } from "./arena.ts";
 export * from "./assert.ts";
 export * from "./bytes.ts";
 export * from "./clock.ts";
 export { closable, type ClosableStream } from "./closable-stream.ts";
 export * from "./configuration.ts";
-export { crc32c } from "./crc32c.ts";
+export { crc32c } from "./records/crc32c.ts";
 export * from "./deque.ts";
 export * from "./entry.ts";
 export * from "./errors.ts";
-export { nearest } from "./nearest.ts";
+export { nearest } from "./input/nearest.ts";
 export * from "./observer.ts";
 export * from "./random.ts";
 export { endByError, readError, reading } from "./read-error.ts";
@@ -30,15 +30,15 @@ export {
   PiecewiseCheck,
   validateBatch,
   validateBatchHeader,
-} from "./record-batch-check.ts";
+} from "./records/batch-check.ts";
 export {
   type DecodedRecord,
   decodeBatch,
   type ReadBatchOptions,
   RecordCursor,
   unsupportedCompression,
-} from "./record-batch-read.ts";
-export { correctNewestTime, lacksNewestTime, stampAppendTime } from "./record-batch-time.ts";
+} from "./records/batch-read.ts";
+export { correctNewestTime, lacksNewestTime, stampAppendTime } from "./records/batch-time.ts";
 export {
   BatchBuilder,
   type BatchBuilderOptions,
@@ -50,7 +50,7 @@ export {
   recordBytes,
   recordSize,
   replaceRecords,
-} from "./record-batch-write.ts";
+} from "./records/batch-write.ts";
 export {
   BATCH_ATTRIBUTES,
   BATCH_CODEC,
@@ -77,13 +77,13 @@ export {
   type RecordHeader,
   splitBatches,
   stampBatch,
-} from "./record-batch.ts";
-export { encodeTexts } from "./record-texts.ts";
+} from "./records/batch.ts";
+export { encodeTexts } from "./records/texts.ts";
 export * from "./printable.ts";
-export { readable, type ValueReader } from "./record-value.ts";
+export { readable, type ValueReader } from "./records/value.ts";
 export * from "./servers.ts";
 export { TableUsage } from "./table-usage.ts";
-export * from "./text.ts";
+export * from "./input/text.ts";
 export * from "./topic.ts";
 export {
   checkTopicSettings,
@@ -96,8 +96,8 @@ export {
   settingsToStore,
   type TopicRetentionRule,
 } from "./topic-settings.ts";
-export { Turns } from "./turns.ts";
-export { asMeant, parseMoment, pathAsMeant } from "./typed.ts";
-export { unknownOptions } from "./unknown-options.ts";
-export { putVarint, VarintReader, varintSize } from "./varint.ts";
+export { Semaphore } from "./semaphore.ts";
+export { asMeant, parseMoment, pathAsMeant } from "./input/user-input.ts";
+export { unknownOptions } from "./input/unknown-options.ts";
+export { putVarint, VarintReader, varintSize } from "./records/varint.ts";
 export * as limits from "./limits.ts";

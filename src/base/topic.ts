@@ -1,6 +1,6 @@
 import { ProglogError } from "./errors.ts";
+import { nearest } from "./input/nearest.ts";
 import { topicNameCharsMax, topicPartitionsMax } from "./limits.ts";
-import { nearest } from "./nearest.ts";
 
 /** The topic that every log has. Calls that name no topic mean it. */
 export const DEFAULT_TOPIC = "default";

@@ -36,7 +36,9 @@ describe("records in a web page", () => {
     withServer(async (log) => {
       const bytes = Uint8Array.from({ length: 256 }, (_, i) => i);
       const { offset } = await log.produce({
-        ...{ value: "Let's Go ✓", key: "k", timestampMs: 12_345 },
+        value: "Let's Go ✓",
+        key: "k",
+        timestampMs: 12_345,
         headers: [{ key: "h", value: bytes }],
       });
       const read = await log.read(offset);
@@ -97,7 +99,10 @@ describe("records in a web page", () => {
       assert.equal(record.json<{ id: string }>().id, "ü");
       const utf8 = (text: string): Uint8Array => new TextEncoder().encode(text);
       assert.deepEqual(record, {
-        ...{ offset: 0, timestampMs: 5, key: utf8("k"), value: utf8('{"id":"ü"}') },
+        offset: 0,
+        timestampMs: 5,
+        key: utf8("k"),
+        value: utf8('{"id":"ü"}'),
         headers: [{ key: "h", value: utf8("1") }],
       });
     }));

@@ -330,7 +330,9 @@ export class HttpLog {
 
   offsets(options: OffsetsOptions = {}): Promise<Offsets> {
     return this.#offsets(options).then(({ lowest, next, atTimestamp }) => ({
-      ...{ lowest, next, atTimestamp },
+      lowest,
+      next,
+      atTimestamp,
     }));
   }
 

@@ -4,16 +4,16 @@ import {
   asMeant,
   checkTopicName,
   DEFAULT_TOPIC,
-  limits,
   parseMoment,
   ProglogError,
 } from "../base/index.ts";
 import { connect } from "../client/index.ts";
 import type { Client, Position, Topic } from "../client/index.ts";
+import * as limits from "./limits.ts";
 import type { Context } from "./run.ts";
 import { addTlsOptions, tlsOf } from "./tls-options.ts";
 import type { TlsOptions } from "./tls-options.ts";
-import { variable } from "./typed.ts";
+import { variable } from "./user-input.ts";
 
 /** Options for the connection to a server, without its address. */
 export interface ConnectionOptions extends TlsOptions {

@@ -2,13 +2,13 @@ import {
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
   BatchBuilder,
-  limits,
   ProglogError,
   recordBytes,
   replaceRecords,
 } from "../base/index.ts";
 import type { RecordInput } from "../base/index.ts";
 import { encodeLz4 } from "../compression/index.ts";
+import * as limits from "./limits.ts";
 
 /**
  * Prepares a record of one log for an append to another. Batches of other clients can have negative times, such as

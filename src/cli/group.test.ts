@@ -56,7 +56,9 @@ test("the commands about groups, from the list to the deletion", async () => {
   const partitions = [{ partition: 0, old_offset: 3, new_offset: 0 }];
   const since = ["--partition", "0", "--to", "2000-01-01", "--json"];
   assert.deepEqual(JSON.parse(await run("reset", "readers", "--topic", "orders", ...since)), {
-    ...{ group: "readers", topic: "orders", partitions },
+    group: "readers",
+    topic: "orders",
+    partitions,
   });
   assert.equal(await run("delete", "readers"), "readers was deleted\n");
   assert.equal(await run("list"), "there are no consumer groups\n");

@@ -1,4 +1,5 @@
-import { limits, ProglogError, textChunks } from "../base/index.ts";
+import { ProglogError, textChunks } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 const NEWLINE = 0x0a;
 const RETURN = 0x0d;

@@ -1,5 +1,5 @@
 import type { EndSignal, Host } from "./host.ts";
-import { onReaderGone } from "./reader-gone.ts";
+import { onReaderGone } from "./output/reader-gone.ts";
 
 /** A part of Node's terminal streams that their types do not declare. */
 interface TerminalStream {

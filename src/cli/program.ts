@@ -2,10 +2,10 @@ import { Command, CommanderError } from "commander";
 import { printable } from "../base/index.ts";
 import { EXIT } from "./exit-codes.ts";
 import type { Host } from "./host.ts";
-import { Output } from "./output.ts";
+import { Output } from "./output/output.ts";
+import { Terminal } from "./output/terminal.ts";
 import { printError, runWork } from "./run.ts";
 import type { Run } from "./run.ts";
-import { Terminal } from "./terminal.ts";
 import { version } from "./version.ts";
 
 /** A file in `commands/`. `define` adds the options and the action to a command. */

@@ -1,10 +1,11 @@
 import type { Readable } from "node:stream";
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
 import type { EndSignal, Host } from "./host.ts";
-import { offsetsInWords } from "./offsets.ts";
-import { Output } from "./output.ts";
-import { Terminal } from "./terminal.ts";
+import * as limits from "./limits.ts";
+import { offsetsInWords } from "./output/offsets.ts";
+import { Output } from "./output/output.ts";
+import { Terminal } from "./output/terminal.ts";
 
 /** Options that all commands have. */
 export interface CommonOptions {

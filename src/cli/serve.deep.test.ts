@@ -10,6 +10,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { pretendTaken } from "../../test/runner/port-guard.ts";
 import { makeFolder } from "../../test/support/program.ts";
 import {
   beginCli,
@@ -21,7 +22,6 @@ import {
   startServer,
 } from "../../test/support/server.ts";
 import type { CliRun } from "../../test/support/server.ts";
-import { pretendTaken } from "../../test/support/port-guard.ts";
 import { freePort } from "../../test/system/support/ports.ts";
 
 const READY = /^proglog (\S+) ready: http (\S+), grpc (\S+), gossip \S+, data (.+), pid (\d+)$/m;

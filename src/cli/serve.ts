@@ -1,8 +1,8 @@
 import { letHeapGrow, startAgent } from "../agent/index.ts";
 import type { Agent, AgentConfig } from "../agent/index.ts";
 import { ProglogError } from "../base/index.ts";
+import type { Terminal } from "./output/terminal.ts";
 import type { Context } from "./run.ts";
-import type { Terminal } from "./terminal.ts";
 import { version } from "./version.ts";
 
 /** How a client connects to a server that requires a certificate. */

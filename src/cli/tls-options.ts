@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import type { ClientTls } from "../client/index.ts";
 import type { CommonOptions, Context } from "./run.ts";
-import { pathVariable, typedPath, variable } from "./typed.ts";
+import { pathVariable, typedPath, variable } from "./user-input.ts";
 
 /** Files for TLS: the authority of the servers, and the client's own certificate. */
 export interface TlsOptions extends CommonOptions {

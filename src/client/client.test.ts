@@ -7,8 +7,9 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 import { inspect } from "node:util";
 import { decodeConsumeRequest } from "../api/index.ts";
-import { type ErrorCode, limits, ProglogError, type RecordInput } from "../base/index.ts";
+import { type ErrorCode, ProglogError, type RecordInput } from "../base/index.ts";
 import { type Client, connect, type ConnectOptions, type RecordsOptions } from "./index.ts";
+import * as limits from "./limits.ts";
 import { FakeLogServer } from "./testing/fake-log-server.ts";
 
 const FAST = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 5 };

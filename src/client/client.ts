@@ -18,7 +18,7 @@ import {
   type TopicInfo,
 } from "../base/index.ts";
 import { checkOffset, checkTarget, inBytes } from "./arguments.ts";
-import type { CallOptions } from "./connection.ts";
+import type { CallOptions } from "./connection/connection.ts";
 import { notSent } from "./not-sent.ts";
 import type { ConnectOptions } from "./options.ts";
 import { Calls, isNotAppended, Topic } from "./topic.ts";

@@ -1,8 +1,9 @@
 import { CONTROL_CODECS } from "../api/index.ts";
 import type { ControlMethodName, ControlMethods } from "../api/index.ts";
-import { limits, ProglogError, reading, unknownOptions } from "../base/index.ts";
-import { Connection } from "./connection.ts";
-import type { CallOptions } from "./connection.ts";
+import { ProglogError, reading, unknownOptions } from "../base/index.ts";
+import { Connection } from "./connection/connection.ts";
+import type { CallOptions } from "./connection/connection.ts";
+import * as limits from "./limits.ts";
 import type { ConnectOptions } from "./options.ts";
 
 const ERASE_FIELDS = { from: true, to: true, partition: true, log: true } as const;

@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
 import { asMeant, pathAsMeant, ProglogError } from "../base/index.ts";
-import { targetOf } from "./addresses.ts";
-import type { ClientTls } from "./credentials.ts";
+import { targetOf } from "./connection/addresses.ts";
+import type { ClientTls } from "./connection/credentials.ts";
 
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
 

@@ -26,7 +26,7 @@
  * - An acknowledged record is durable.
  * - An append is retried only if the retry cannot append the record twice.
  * - Records are returned in the order of the log, each once, also after broken connections.
- * - Every buffer is bounded (`base/limits.ts`), and nothing stays open after `close`.
+ * - Every buffer is bounded (`limits.ts`), and nothing stays open after `close`.
  *
  * The address is that of one server or of several, `host:port,host:port`. The client finds the
  * other servers of the cluster. It sends appends to the leader and reads to the followers, and
@@ -62,11 +62,11 @@ export type {
   TopicSettings,
 } from "../base/index.ts";
 export { Client, type TopicAppend, type TopicOptions, type TopicsOptions } from "./client.ts";
-export { bytes, type Codec, json, type JsonValue, text } from "./codec.ts";
+export { bytes, type Codec, json, type JsonValue, text } from "./typed/codec.ts";
 export { ClusterClient } from "./cluster.ts";
 export { connect } from "./connect.ts";
-export type { CallOptions } from "./connection.ts";
-export type { ClientTls } from "./credentials.ts";
+export type { CallOptions } from "./connection/connection.ts";
+export type { ClientTls } from "./connection/credentials.ts";
 export type {
   ConnectOptions,
   OffsetsOptions,
@@ -76,13 +76,19 @@ export type {
   ReadOptions,
   RecordsOptions,
 } from "./options.ts";
-export { type Ack, Sent } from "./pending-batch.ts";
-export { Producer, type ProducerOptions, type SendOptions } from "./producer.ts";
-export type { LogRecord, ReadRecord } from "./read-record.ts";
-export { RecordStream } from "./record-stream.ts";
-export { registerScheme } from "./proglog-scheme.ts";
+export { type Ack, Sent } from "./produce/pending-batch.ts";
+export { Producer, type ProducerOptions, type SendOptions } from "./produce/producer.ts";
+export type { LogRecord, ReadRecord } from "./consume/read-record.ts";
+export { RecordStream } from "./consume/record-stream.ts";
+export { registerScheme } from "./connection/proglog-scheme.ts";
 export type { RetryPolicy } from "./retry.ts";
-export type { InputOf, Issue, OutputOf, StandardSchema, Validation } from "./standard-schema.ts";
+export type {
+  InputOf,
+  Issue,
+  OutputOf,
+  StandardSchema,
+  Validation,
+} from "./typed/standard-schema.ts";
 export { Topic } from "./topic.ts";
 export {
   type BytesLog,
@@ -93,4 +99,4 @@ export {
   type TypedRecord,
   type ValidRecord,
   type ValuesOptions,
-} from "./typed-log.ts";
+} from "./typed/typed-log.ts";

@@ -1,6 +1,6 @@
 import type { ChannelCredentials } from "@grpc/grpc-js";
-import type { CallOptions } from "./connection.ts";
-import type { ClientTls } from "./credentials.ts";
+import type { CallOptions } from "./connection/connection.ts";
+import type { ClientTls } from "./connection/credentials.ts";
 import type { RetryPolicy } from "./retry.ts";
 
 export interface ConnectOptions {

@@ -1,5 +1,6 @@
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import { onAbort } from "./abort.ts";
+import * as limits from "./limits.ts";
 
 /** How a client retries. */
 export interface RetryPolicy {

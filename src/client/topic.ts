@@ -22,19 +22,22 @@ import {
   type ClosableStream,
   DEFAULT_TOPIC,
   endByError,
-  limits,
   offsetOutOfRange,
   ProglogError,
   readable,
   readError,
   reading,
   type RecordInput,
-  Turns,
+  Semaphore,
 } from "../base/index.ts";
 import { checkSignal, onAbort } from "./abort.ts";
 import { checkAppend, checkOffset, checkRecords } from "./arguments.ts";
-import { type Codec, json, type JsonValue } from "./codec.ts";
-import { type CallOptions, Connection, decodeAnswer } from "./connection.ts";
+import { withinLimit } from "./call-limit.ts";
+import { type CallOptions, Connection, decodeAnswer } from "./connection/connection.ts";
+import { readBatches, type ReadRange } from "./consume/read-batches.ts";
+import type { ReadRecord } from "./consume/read-record.ts";
+import { type BatchSource, RecordStream } from "./consume/record-stream.ts";
+import * as limits from "./limits.ts";
 import type {
   ConnectOptions,
   OffsetsOptions,
@@ -43,14 +46,11 @@ import type {
   ReadOptions,
   RecordsOptions,
 } from "./options.ts";
-import { readBatches, type ReadRange } from "./consumer.ts";
-import { ProduceGroups } from "./produce-groups.ts";
-import { Producer, type ProducerOptions } from "./producer.ts";
-import type { ReadRecord } from "./read-record.ts";
-import { type BatchSource, RecordStream } from "./record-stream.ts";
+import { ProduceGroups } from "./produce/produce-groups.ts";
+import { Producer, type ProducerOptions } from "./produce/producer.ts";
 import { DEFAULT_RETRY, FOLLOW_RETRY, RetryBudget, retrying, type RetryPolicy } from "./retry.ts";
-import { inTurn } from "./turns.ts";
-import { TypedLog } from "./typed-log.ts";
+import { type Codec, json, type JsonValue } from "./typed/codec.ts";
+import { TypedLog } from "./typed/typed-log.ts";
 import { warnOfUnknown } from "./warnings.ts";
 
 const PRODUCE_OPTIONS: Readonly<Record<keyof ProduceOptions, true>> = {
@@ -78,7 +78,7 @@ const OFFSETS_OPTIONS: Readonly<Record<keyof OffsetsOptions, true>> = {
 interface AttemptOptions extends CallOptions {
   readonly isRepeatable: (error: ProglogError) => boolean;
   /** Limits how many calls run at once. */
-  readonly turns: Turns;
+  readonly turns: Semaphore;
 }
 
 /** What all topics of a client share. */
@@ -89,8 +89,8 @@ export class Calls {
   readonly followRetry: RetryPolicy;
   readonly groups: ProduceGroups;
   /** Separate limits, so that unanswered appends do not delay reads. */
-  readonly appends: Turns = new Turns(limits.clientCallsMax);
-  readonly reads: Turns = new Turns(limits.clientCallsMax);
+  readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
+  readonly reads: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly #budget = new RetryBudget();
   /** The ends of the partitions that this client has written to. */
   readonly #ownEnds = new Map<string, OwnEnd>();
@@ -132,7 +132,7 @@ export class Calls {
       return call(timeoutMs);
     };
     return retrying({ policy, budget, isRepeatable, deadlineMs, signal }, () =>
-      inTurn(turns, signal, attempt),
+      withinLimit(turns, signal, attempt),
     );
   }
 
@@ -307,7 +307,9 @@ export class Topic {
   producer(options: ProducerOptions = {}): Producer {
     const { connection, timeoutMs, retry } = this.#calls;
     const context = {
-      ...{ connection, timeoutMs, retry },
+      connection,
+      timeoutMs,
+      retry,
       target: this.#target,
       answered: (answer: BatchAnswer, target: RequestedTopic) =>
         this.#calls.acknowledged(target, answer),

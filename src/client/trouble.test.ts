@@ -6,8 +6,9 @@ import { join } from "node:path";
 import { describe, test } from "node:test";
 import { ServerCredentials } from "@grpc/grpc-js";
 import { createAuthority, issueCertificate, type KeyPairPem } from "../auth/index.ts";
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import { type Client, connect, type ConnectOptions } from "./index.ts";
+import * as limits from "./limits.ts";
 import { RetryBudget } from "./retry.ts";
 import { FakeCluster } from "./testing/fake-cluster.ts";
 import { FakeLogServer } from "./testing/fake-log-server.ts";
@@ -107,7 +108,11 @@ describe("certificates in files", () => {
     const validMs = days * 86_400_000 + 300_000;
     const notBefore = new Date(Date.now() - validMs + untilMs);
     return issueCertificate({
-      ...{ authority: await authority, kind: "client", name: "root", notBefore, days },
+      authority: await authority,
+      kind: "client",
+      name: "root",
+      notBefore,
+      days,
     });
   }
 

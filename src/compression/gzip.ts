@@ -1,6 +1,7 @@
 import { createGunzip, gunzipSync } from "node:zlib";
-import { claimedInflatedBytes, isError, limits, ProglogError } from "../base/index.ts";
+import { claimedInflatedBytes, isError, ProglogError } from "../base/index.ts";
 import { damaged, tooLarge, trailingBytes } from "./failures.ts";
+import * as limits from "./limits.ts";
 
 /** Smaller output buffers are not faster. */
 const PIECE_BYTES_MIN = 1_024;

@@ -2,11 +2,12 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import fc from "fast-check";
-import { asLz4, asSnappy, asZstd, SKIPPABLE_FRAME } from "../../test/support/compressed.ts";
 import { JAVA_BATCHES, SAMPLE, SAMPLES } from "../../test/support/compressed-samples.ts";
 import type { Sample } from "../../test/support/compressed-samples.ts";
-import { BATCH_CODEC, limits, ProglogError } from "../base/index.ts";
+import { asLz4, asSnappy, asZstd, SKIPPABLE_FRAME } from "../../test/support/compressed.ts";
+import { BATCH_CODEC, ProglogError } from "../base/index.ts";
 import { inflateBounded, inflateInPieces, inflateWhole } from "./inflate.ts";
+import * as limits from "./limits.ts";
 import { encodeLz4 } from "./lz4-encoder.ts";
 import { openBatch } from "./stored-batch.ts";
 

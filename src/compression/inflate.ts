@@ -2,19 +2,19 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   BATCH_CODEC,
   claimedInflatedBytes,
-  limits,
-  Turns,
+  Semaphore,
   unsupportedCompression,
 } from "../base/index.ts";
 import type { InflateInPiecesOptions } from "../base/index.ts";
 import { gunzipInPool, gunzipNow } from "./gzip.ts";
-import { decodeLz4 } from "./lz4.ts";
+import * as limits from "./limits.ts";
 import { LzOutput } from "./lz-output.ts";
 import type { LzDecoder } from "./lz-output.ts";
+import { decodeLz4 } from "./lz4.ts";
 import { decodeSnappy } from "./snappy.ts";
 
 /** The limit applies to the whole process, because its thread pool does the work. */
-const turns: Turns = new Turns(limits.inflationsMax);
+const turns: Semaphore = new Semaphore(limits.inflationsMax);
 
 /** For gzip up to these sizes, the detour through the thread pool takes longer than the work. */
 const SHORT_BLOCK_BYTES_MAX = 4 * 1024;

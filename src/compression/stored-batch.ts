@@ -9,11 +9,11 @@ import {
   batchCodec,
   batchEndOffset,
   isCompressed,
-  limits,
   ProglogError,
   RecordCursor,
 } from "../base/index.ts";
 import { inflateWhole } from "./inflate.ts";
+import * as limits from "./limits.ts";
 
 /** The errors that the content of a batch causes. Others, such as a lack of memory, may pass. */
 const UNREADABLE: ReadonlySet<string> = new Set([

@@ -9,8 +9,9 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { Worker } from "node:worker_threads";
 import { ZSTDDecoder } from "zstddec";
-import { concatBytes, limits, Turns } from "../base/index.ts";
+import { concatBytes, Semaphore } from "../base/index.ts";
 import { damaged, tooLarge } from "./failures.ts";
+import * as limits from "./limits.ts";
 import { measureZstdFrames } from "./zstd-frame.ts";
 
 /**
@@ -33,7 +34,7 @@ const WORKER_SOURCE = `
 
 const decoder = new ZSTDDecoder();
 let loaded: Promise<unknown> | undefined;
-const workerTurns = new Turns(1);
+const workerTurns = new Semaphore(1);
 let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefined;
 
 /** Rejects with `BATCH_TOO_LARGE` beyond `bytesMax`, and with `CORRUPT_BATCH`. */

@@ -1,6 +1,7 @@
-import { equalBytes, limits } from "../base/index.ts";
+import { equalBytes } from "../base/index.ts";
 import type { Context } from "./context.ts";
 import { LamportClock } from "./lamport.ts";
+import * as limits from "./limits.ts";
 import type { EventSlot, UserEvent } from "./message.ts";
 
 /** Events or queries seen, by Lamport time, in a ring buffer that drops the oldest. */

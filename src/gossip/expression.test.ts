@@ -3,8 +3,8 @@ import { describe, test } from "node:test";
 
 import fc from "fast-check";
 
-import { limits } from "../base/index.ts";
 import { evaluateExpression, matchesExpression } from "./expression.ts";
+import * as limits from "./limits.ts";
 
 describe("expressions of query filters", () => {
   const cases: readonly [expression: string, text: string, matches: boolean | undefined][] = [

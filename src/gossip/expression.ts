@@ -7,7 +7,8 @@
  * Supported are literals, `.`, classes, groups, `|`, `* + ?`, `{n,m}`, `^ $` and the escapes `\d \w
  * \s`. The rest of RE2's syntax is refused.
  */
-import { assert, limits } from "../base/index.ts";
+import { assert } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 type Test = (char: string) => boolean;
 

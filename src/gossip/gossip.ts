@@ -1,5 +1,6 @@
-import { below, chance, limits, ProglogError } from "../base/index.ts";
+import { below, chance, ProglogError } from "../base/index.ts";
 import { Context } from "./context.ts";
+import * as limits from "./limits.ts";
 import type { Address, KeyResponse, PacketMessage, StreamMessage, Tags } from "./message.ts";
 import type { Clocks, GossipOptions, JoinOptions, QueryOptions } from "./options.ts";
 import { Prober } from "./probe.ts";

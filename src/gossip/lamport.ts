@@ -1,4 +1,4 @@
-import { limits } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 /** The maximum of a clock. Larger numbers would not be exact. */
 const TIME_LAST = 2 ** 52;

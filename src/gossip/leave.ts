@@ -1,5 +1,5 @@
-import { limits } from "../base/index.ts";
 import type { Context } from "./context.ts";
+import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
 import type { LeaveIntent, PacketMessage } from "./message.ts";
 import type { Roster } from "./roster.ts";

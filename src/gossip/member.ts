@@ -1,6 +1,7 @@
-import { below, equalBytes, limits, type Random } from "../base/index.ts";
-import type { Address, MemberState, Versions } from "./message.ts";
+import { below, equalBytes, type Random } from "../base/index.ts";
 import type { Suspicion } from "./lifeguard.ts";
+import * as limits from "./limits.ts";
+import type { Address, MemberState, Versions } from "./message.ts";
 import type { Task } from "./schedule.ts";
 
 /** The state of a member in SWIM. */

@@ -1,6 +1,6 @@
 /**
  * All messages of memberlist and Serf as plain objects. The fields match the wire format under
- * different names; the codec encodes them (`transport/gossip-message.ts`).
+ * different names; the codec encodes them (`transport/gossip/message.ts`).
  *
  * Addresses (4 or 16 bytes) and `meta` (the encoded tags) are kept exactly as received, because
  * peers compare them byte by byte.

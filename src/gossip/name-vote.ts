@@ -1,5 +1,5 @@
-import { limits } from "../base/index.ts";
 import type { Context } from "./context.ts";
+import * as limits from "./limits.ts";
 import { sameAddress } from "./member.ts";
 import type { Address, ConflictResponse } from "./message.ts";
 import { INTERNAL_PREFIX, type Queries } from "./queries.ts";

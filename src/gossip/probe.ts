@@ -1,11 +1,12 @@
-import { below, limits } from "../base/index.ts";
+import { below } from "../base/index.ts";
 import type { Context } from "./context.ts";
+import type { Suspicion } from "./lifeguard.ts";
+import * as limits from "./limits.ts";
 import { sameAddress, type SwimMember } from "./member.ts";
 import type { Ack, Address, IndirectPing, Nack, PacketMessage, Ping, Source } from "./message.ts";
+import type { Task } from "./schedule.ts";
 import type { Sender } from "./sender.ts";
 import type { MemberStates } from "./states.ts";
-import type { Task } from "./schedule.ts";
-import type { Suspicion } from "./lifeguard.ts";
 
 /** The memberlist protocol versions from which a peer supports nacks and TCP pings. */
 const NACK_VERSION = 4;

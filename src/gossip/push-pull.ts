@@ -1,5 +1,6 @@
-import { below, limits } from "../base/index.ts";
+import { below } from "../base/index.ts";
 import type { Context } from "./context.ts";
+import * as limits from "./limits.ts";
 import type { Address, MemberRow, PushPull, SerfState } from "./message.ts";
 import type { MemberStates } from "./states.ts";
 import type { Streams } from "./streams.ts";

@@ -1,7 +1,8 @@
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import type { Context } from "./context.ts";
 import { SeenTimes } from "./event-log.ts";
 import { matchesExpression } from "./expression.ts";
+import * as limits from "./limits.ts";
 import type { Query, QueryFilter, QueryResponse, Tags } from "./message.ts";
 import type { QueryOptions } from "./options.ts";
 import type { IncomingQuery } from "./ready.ts";

@@ -1,6 +1,6 @@
-import { limits } from "../base/index.ts";
 import type { Context } from "./context.ts";
 import type { LamportClock } from "./lamport.ts";
+import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
 import type { Address, JoinIntent, LeaveIntent, MemberStatus, Versions } from "./message.ts";
 import type { Member, MemberEventKind } from "./ready.ts";

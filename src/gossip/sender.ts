@@ -1,6 +1,6 @@
-import { limits } from "../base/index.ts";
 import { BroadcastQueue, transmitsMax } from "./broadcasts.ts";
 import type { Context } from "./context.ts";
+import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
 import type { Address, PacketMessage, SerfMessage } from "./message.ts";
 

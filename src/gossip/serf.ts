@@ -1,8 +1,9 @@
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import type { Context } from "./context.ts";
 import { EventLog } from "./event-log.ts";
 import { LamportClock } from "./lamport.ts";
 import { Leave } from "./leave.ts";
+import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
 import type { Alive, KeyResponse, SerfMessage, SerfState, Tags, UserEvent } from "./message.ts";
 import { CONFLICT_QUERY, NameVote } from "./name-vote.ts";

@@ -1,6 +1,7 @@
-import { equalBytes, limits } from "../base/index.ts";
+import { equalBytes } from "../base/index.ts";
 import type { Context } from "./context.ts";
 import { confirmationsExpected, Suspicion, suspicionMinMs, suspicionMs } from "./lifeguard.ts";
+import * as limits from "./limits.ts";
 import { isAddress, isMemberName, sameAddress } from "./member.ts";
 import type { SwimMember } from "./member.ts";
 import type { Address, Alive, Dead, MemberRow, Suspect, Versions } from "./message.ts";

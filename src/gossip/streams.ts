@@ -1,5 +1,5 @@
-import { limits } from "../base/index.ts";
 import type { Context } from "./context.ts";
+import * as limits from "./limits.ts";
 import type { Address, StreamMessage } from "./message.ts";
 
 export interface StreamEnd {

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 
 import fc from "fast-check";
 
-import { limits, seededRandom } from "../base/index.ts";
+import { seededRandom } from "../base/index.ts";
 import { BroadcastQueue, transmitsMax } from "./broadcasts.ts";
 import { LamportClock } from "./lamport.ts";
 import {
@@ -14,6 +14,7 @@ import {
   suspicionMinMs,
   suspicionMs,
 } from "./lifeguard.ts";
+import * as limits from "./limits.ts";
 import { MemberList, type SwimMember } from "./member.ts";
 import { pushPullIntervalMs } from "./push-pull.ts";
 import { Schedule } from "./schedule.ts";

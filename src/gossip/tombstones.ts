@@ -1,5 +1,5 @@
-import { limits } from "../base/index.ts";
 import type { Context } from "./context.ts";
+import * as limits from "./limits.ts";
 import type { SwimMember } from "./member.ts";
 import type { Alive, MemberRow } from "./message.ts";
 import type { Sender } from "./sender.ts";

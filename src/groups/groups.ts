@@ -1,4 +1,4 @@
-import { assert, limits } from "../base/index.ts";
+import { assert } from "../base/index.ts";
 import type { AppendAction, ReplyAction } from "./action.ts";
 import type { GroupHost } from "./context.ts";
 import { GroupCore } from "./core.ts";
@@ -6,6 +6,7 @@ import { Deadlines } from "./deadlines.ts";
 import type { GroupDescription } from "./description.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { GroupEvent, GroupRequest } from "./event.ts";
+import * as limits from "./limits.ts";
 import type { GroupUse } from "./owner.ts";
 import { GroupQuota, type GroupsUsage } from "./quota.ts";
 import { refusalOf } from "./replies.ts";

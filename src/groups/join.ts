@@ -1,12 +1,13 @@
-import { equalBytes, limits } from "../base/index.ts";
+import { equalBytes } from "../base/index.ts";
 import type { GroupContext, Replacement } from "./context.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { JoinEvent } from "./event.ts";
+import * as limits from "./limits.ts";
 import { type Member, memberBytes } from "./members.ts";
 import { rebalance } from "./rebalance.ts";
 import { joined, joinError, refuseParked, rejoined } from "./replies.ts";
-import { storeGroup } from "./storing.ts";
 import type { GroupProtocol } from "./stored.ts";
+import { storeGroup } from "./storing.ts";
 
 /** The first version whose clients join a second time with the id that they got (KIP-394). */
 const ID_REQUIRED_SINCE = 4;
@@ -92,10 +93,15 @@ function joinWithId(group: GroupContext, event: JoinEvent): void {
 
 function add(group: GroupContext, id: string, event: JoinEvent): void {
   const member: Member = {
-    ...{ kind: "member", id, instanceId: event.instanceId },
-    ...{ clientId: event.clientId, clientHost: event.clientHost },
+    kind: "member",
+    id,
+    instanceId: event.instanceId,
+    clientId: event.clientId,
+    clientHost: event.clientHost,
     ...settingsOf(event),
-    ...{ assignment: NOTHING, isNew: true, mustSync: false },
+    assignment: NOTHING,
+    isNew: true,
+    mustSync: false,
     parked: { kind: "join", request: event.request, version: event.version },
   };
   group.isKnown = true;

@@ -1,8 +1,8 @@
 /** Commits, and what members may still do with the offsets of their topics. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits } from "../base/index.ts";
 import { decodeEntry } from "./entry-codec.ts";
+import * as limits from "./limits.ts";
 import { GroupTable } from "./table.ts";
 import { Lab } from "./testing/lab.ts";
 

@@ -1,4 +1,3 @@
-import { limits } from "../base/index.ts";
 import type { GroupContext, WaitingOffsets } from "./context.ts";
 import { encodeOffsetsEntry, removalOf } from "./entry-codec.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
@@ -9,6 +8,7 @@ import type {
   NamedPartition,
 } from "./event.ts";
 import { textBytes } from "./fields.ts";
+import * as limits from "./limits.ts";
 import { offsetsReply, subscriptionOf } from "./replies.ts";
 import type { OffsetChange } from "./stored.ts";
 import { CONSUMER, topicsIn } from "./subscription.ts";

@@ -116,7 +116,9 @@ class Program {
 
   #join({ id, instanceId }: { id: string; instanceId: string | null }, a: number, b: number): void {
     this.lab.join({
-      ...{ memberId: id, instanceId, version: 3 + (b % 7) },
+      memberId: id,
+      instanceId,
+      version: 3 + (b % 7),
       protocols: PROTOCOLS[a % 3] ?? [],
     });
   }

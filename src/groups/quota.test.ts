@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits } from "../base/index.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
+import * as limits from "./limits.ts";
 import { GroupTable } from "./table.ts";
 import { Lab } from "./testing/lab.ts";
 

@@ -1,4 +1,4 @@
-import { limits } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import { Shares } from "./shares.ts";
 import type { GroupTable } from "./table.ts";
 

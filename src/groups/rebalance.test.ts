@@ -1,7 +1,7 @@
 /** Members join, get their assignments, and leave. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import { Lab, protocols } from "./testing/lab.ts";
 
 const bytes = (...of: number[]): Uint8Array => Uint8Array.of(...of);

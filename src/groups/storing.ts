@@ -1,6 +1,6 @@
-import { limits } from "../base/index.ts";
 import type { GroupContext, Purpose } from "./context.ts";
 import { encodeGroupEntry } from "./entry-codec.ts";
+import * as limits from "./limits.ts";
 import { flushOffsets } from "./offsets.ts";
 
 const NOTHING = new Uint8Array(0);

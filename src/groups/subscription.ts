@@ -1,4 +1,5 @@
-import { isTopicName, limits } from "../base/index.ts";
+import { isTopicName } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import type { GroupProtocol } from "./stored.ts";
 
 /** The protocol type of Kafka's consumers. Only they have subscriptions that can be read. */

@@ -1,4 +1,3 @@
-import { limits } from "../base/index.ts";
 import type { Entry } from "../base/index.ts";
 import {
   decodeEntry,
@@ -9,6 +8,7 @@ import {
   withSign,
 } from "./entry-codec.ts";
 import { FieldReader, FieldWriter, textBytes } from "./fields.ts";
+import * as limits from "./limits.ts";
 import { Shares } from "./shares.ts";
 import { NEW_GROUP } from "./stored.ts";
 import type { GroupPartition, OffsetChange, StoredGroup, StoredOffset } from "./stored.ts";

@@ -1,6 +1,6 @@
 import { DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
 import type { AppendOrigin, Observer, TopicSettings } from "../base/index.ts";
-import { NO_TOPIC_ID, permissionOfKafka, TopicIds } from "../server/index.ts";
+import { NO_TOPIC_ID, permissionOfKafka, TopicIds } from "../service/index.ts";
 import type {
   CallAccess,
   ClusterCommitLog,
@@ -8,7 +8,7 @@ import type {
   CommitLog,
   Gate,
   KafkaApiName,
-} from "../server/index.ts";
+} from "../service/index.ts";
 import { brokersOf } from "./brokers.ts";
 import type { Brokers, HostPort } from "./brokers.ts";
 import type { Coordinator, GroupClient } from "./coordinator.ts";

@@ -1,6 +1,7 @@
 /** Codecs of messages, built from their tables for one version each. */
-import { assert, limits } from "../base/index.ts";
+import { assert } from "../base/index.ts";
 import type { Field, Fields, Scalar } from "./fields.ts";
+import * as limits from "./limits.ts";
 import { EMPTY_VALUES, scalarCodec } from "./scalars.ts";
 import type { Codec } from "./scalars.ts";
 import type { WireReader, WireWriter } from "./wire.ts";

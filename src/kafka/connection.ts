@@ -1,11 +1,12 @@
 import type { Socket } from "node:net";
-import { Deque, limits, ProglogError } from "../base/index.ts";
+import { Deque, ProglogError } from "../base/index.ts";
 import type { CallKind, CallObserver, ObservedCall } from "../base/index.ts";
-import type { Account } from "../server/index.ts";
+import type { Account } from "../service/index.ts";
 import { KafkaCall } from "./call.ts";
 import type { ConnectionState, KafkaServices } from "./call.ts";
 import { KAFKA_ERROR } from "./errors.ts";
 import { Frames } from "./frames.ts";
+import * as limits from "./limits.ts";
 import { Login } from "./login.ts";
 import {
   API_VERSIONS,
@@ -15,9 +16,9 @@ import {
 } from "./messages/index.ts";
 import type { RequestHeader } from "./messages/index.ts";
 import { Outbox } from "./outbox.ts";
+import { ProducerOrder } from "./producer-order.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
 import type { DecodedRequest, Handler, WriteAnswer } from "./requests/index.ts";
-import { ProducerOrder } from "./producer-order.ts";
 import { RequestRoom } from "./room.ts";
 import type { Room } from "./room.ts";
 import { areTurnsTaken, ownTurn } from "./turns.ts";

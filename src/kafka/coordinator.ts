@@ -1,4 +1,4 @@
-import { DEFAULT_TOPIC, GROUPS_TOPIC, limits, ProglogError, TableUsage } from "../base/index.ts";
+import { DEFAULT_TOPIC, GROUPS_TOPIC, ProglogError, TableUsage } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { CONSUMER, GROUP_ERROR, Groups, refusalOf, topicsOf } from "../groups/index.ts";
 import type {
@@ -10,8 +10,14 @@ import type {
   JoinReply,
   ListedGroup,
 } from "../groups/index.ts";
-import type { CallAccess, ClusterCommitLog, ClusterControl, GroupClaims } from "../server/index.ts";
+import type {
+  CallAccess,
+  ClusterCommitLog,
+  ClusterControl,
+  GroupClaims,
+} from "../service/index.ts";
 import { DEFAULT_TOPIC_ID, GroupLog } from "./group-log.ts";
+import * as limits from "./limits.ts";
 
 export interface CoordinatorOptions {
   readonly log: ClusterCommitLog;

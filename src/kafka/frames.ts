@@ -1,4 +1,5 @@
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 /**
  * Splits a stream into messages, each of which follows its length (int32). Memory is used only for

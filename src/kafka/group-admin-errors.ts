@@ -1,6 +1,7 @@
 /** The errors of commands about consumer groups. */
-import { limits, nearest, ProglogError } from "../base/index.ts";
+import { nearest, ProglogError } from "../base/index.ts";
 import { GROUP_ERROR } from "../groups/index.ts";
+import * as limits from "./limits.ts";
 
 /** More groups, and longer names, are not compared with an unknown name, because it takes too long. */
 const COMPARED_MAX = 200;

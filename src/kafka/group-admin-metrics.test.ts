@@ -1,12 +1,13 @@
 /** The metric of the lag: bounded, computed in steps, and only on the leader. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits, silentObserver } from "../base/index.ts";
+import { silentObserver } from "../base/index.ts";
 import type { Labels } from "../base/index.ts";
 import { encodeOffsetsEntry } from "../groups/entry-codec.ts";
 import { GroupTable } from "../groups/index.ts";
-import type { ClusterCommitLog } from "../server/index.ts";
+import type { ClusterCommitLog } from "../service/index.ts";
 import { GroupLagMetrics } from "./group-admin-metrics.ts";
+import * as limits from "./limits.ts";
 
 const END = 1_000;
 const TOPIC_ID = 7;
@@ -31,7 +32,11 @@ function commit(
   topicId: number = TOPIC_ID,
 ): void {
   const changes = offsets.map((offset, partition) => ({
-    ...{ topicId, partition, offset, leaderEpoch: -1, metadata: "" },
+    topicId,
+    partition,
+    offset,
+    leaderEpoch: -1,
+    metadata: "",
   }));
   table.apply({ payload: encodeOffsetsEntry(group, changes, changes.length), appendedAt: 0 });
 }

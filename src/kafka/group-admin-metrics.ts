@@ -1,9 +1,10 @@
-import { limits, textPrefix } from "../base/index.ts";
+import { textPrefix } from "../base/index.ts";
 import type { Labels, Observer } from "../base/index.ts";
 import type { GroupTable } from "../groups/index.ts";
-import type { ClusterCommitLog } from "../server/index.ts";
+import type { ClusterCommitLog } from "../service/index.ts";
 import { byText, Firsts } from "./group-admin-firsts.ts";
 import { ProgressReader } from "./group-admin-partitions.ts";
+import * as limits from "./limits.ts";
 
 export interface GroupLagOptions {
   readonly log: ClusterCommitLog;

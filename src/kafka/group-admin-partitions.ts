@@ -1,11 +1,12 @@
 /** The partitions of consumer groups: how far behind the group is, and which member has them. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_TOPIC, limits, ProglogError } from "../base/index.ts";
+import { DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
 import type { TopicPartition } from "../base/index.ts";
 import { CONSUMER } from "../groups/index.ts";
 import type { GroupPartition, GroupTable } from "../groups/index.ts";
-import type { ClusterCommitLog } from "../server/index.ts";
+import type { ClusterCommitLog } from "../service/index.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
+import * as limits from "./limits.ts";
 import { WireReader } from "./wire.ts";
 
 export interface Progress extends TopicPartition {

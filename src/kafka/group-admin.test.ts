@@ -30,7 +30,9 @@ async function withOrders(server: TestServer, cluster: ClusterClient): Promise<v
  */
 async function consume(server: TestServer, groupId: string) {
   const kafka = new kafkajs.Kafka({
-    ...{ brokers: [server.kafka], clientId: CLIENT_ID, logLevel: kafkajs.logLevel.NOTHING },
+    brokers: [server.kafka],
+    clientId: CLIENT_ID,
+    logLevel: kafkajs.logLevel.NOTHING,
   });
   const consumer: Consumer = kafka.consumer({ groupId, maxWaitTimeInMs: 100 });
   await consumer.connect();

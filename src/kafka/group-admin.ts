@@ -1,14 +1,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import {
-  DEFAULT_TOPIC,
-  limits,
-  ProglogError,
-  unknownPartition,
-  unknownTopic,
-} from "../base/index.ts";
+import { DEFAULT_TOPIC, ProglogError, unknownPartition, unknownTopic } from "../base/index.ts";
 import type { CommittedPartition, GroupDescription, ListedGroup } from "../groups/index.ts";
-import { firstAtTime } from "../server/index.ts";
-import type { CallAccess, ClusterCommitLog, CommitLog, GroupControl } from "../server/index.ts";
+import { firstAtTime } from "../service/index.ts";
+import type { CallAccess, ClusterCommitLog, CommitLog, GroupControl } from "../service/index.ts";
 import type { GroupClient } from "./coordinator.ts";
 import type { GroupAccess, LoadedGroups } from "./group-admin-access.ts";
 import {
@@ -21,6 +15,7 @@ import {
 import { byText, Firsts } from "./group-admin-firsts.ts";
 import { positionOf, ProgressReader } from "./group-admin-partitions.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
+import * as limits from "./limits.ts";
 
 type Asked<Name extends keyof GroupControl> = Parameters<GroupControl[Name]>[0];
 type Answered<Name extends keyof GroupControl> = Awaited<ReturnType<GroupControl[Name]>>;
@@ -144,8 +139,12 @@ export class GroupAdmin implements GroupControl {
       const { errorCodes } = await coordinator.handle<"commit">(
         group,
         {
-          ...{ kind: "commit", version: 0, generationId: NO_GENERATION },
-          ...{ memberId: "", instanceId: null, offsets },
+          kind: "commit",
+          version: 0,
+          generationId: NO_GENERATION,
+          memberId: "",
+          instanceId: null,
+          offsets,
         },
         clientOf(access),
       );

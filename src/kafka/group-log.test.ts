@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { GROUPS_TOPIC, limits } from "../base/index.ts";
+import { GROUPS_TOPIC } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { ClusterClient } from "../client/index.ts";
 import { encodeOffsetsEntry } from "../groups/entry-codec.ts";
 import { startTestServer } from "../testing/index.ts";
 import type { TestServer } from "../testing/index.ts";
 import { GroupLog } from "./group-log.ts";
+import * as limits from "./limits.ts";
 
 const DEFAULT_TOPIC = { topicId: 0, partition: 0, leaderEpoch: -1 };
 const TO = { topic: GROUPS_TOPIC, partition: 0, create: true };

@@ -3,14 +3,14 @@ import {
   batchEndOffset,
   concatBytes,
   GROUPS_TOPIC,
-  limits,
   ProglogError,
   RecordCursor,
 } from "../base/index.ts";
 import type { AppendAnswer, AppendStream, AppendTarget, Observer } from "../base/index.ts";
 import { GroupTable } from "../groups/index.ts";
 import type { AppliedEntry } from "../groups/index.ts";
-import type { ClusterCommitLog } from "../server/index.ts";
+import type { ClusterCommitLog } from "../service/index.ts";
+import * as limits from "./limits.ts";
 
 /** Topics have the index of the entry that created them. */
 export const DEFAULT_TOPIC_ID = 0;

@@ -29,7 +29,7 @@
  * producers (`AppendOptions.adoptsProducer`).
  */
 import type { Socket } from "node:net";
-import { limits } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 export type { HostPort } from "./brokers.ts";
 export type { Authentication } from "./login.ts";

@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { assert, limits, systemClock } from "../base/index.ts";
+import { assert, systemClock } from "../base/index.ts";
 import type { CallObserver } from "../base/index.ts";
 import type { KafkaServices } from "./call.ts";
 import { KafkaConnection } from "./connection.ts";
@@ -8,6 +8,7 @@ import type { CoordinatorOptions } from "./coordinator.ts";
 import { GroupAccess } from "./group-admin-access.ts";
 import { GroupLagMetrics } from "./group-admin-metrics.ts";
 import { GroupAdmin } from "./group-admin.ts";
+import * as limits from "./limits.ts";
 import { processRoom } from "./room.ts";
 
 export interface KafkaServerOptions

@@ -1,9 +1,10 @@
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
-import type { Caller, Gate } from "../server/index.ts";
+import type { Caller, Gate } from "../service/index.ts";
 import { KAFKA_ERROR } from "./errors.ts";
+import * as limits from "./limits.ts";
 
 /** One exchange of SASL messages. */
 export interface SaslExchange {

@@ -1,5 +1,6 @@
 import type { Writable } from "node:stream";
-import { Deque, limits } from "../base/index.ts";
+import { Deque } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import type { RequestRoom } from "./room.ts";
 
 interface Answer {

@@ -1,6 +1,7 @@
-import { assert, limits } from "../base/index.ts";
-import { Linked, LinkedList } from "../server/index.ts";
-import type { Meter } from "../server/index.ts";
+import { assert } from "../base/index.ts";
+import { Linked, LinkedList } from "../service/index.ts";
+import type { Meter } from "../service/index.ts";
+import * as limits from "./limits.ts";
 
 /** The share of a pool that is the reserve. */
 const RESERVE_SHARE = 1 / 3;

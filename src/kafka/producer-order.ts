@@ -1,5 +1,5 @@
-import { limits } from "../base/index.ts";
 import type { AppendStream, BatchHeader, ProglogError } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 interface Row {
   stream: AppendStream;

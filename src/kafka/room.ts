@@ -12,9 +12,10 @@
  * kinds of holders depend on their client, and give way while others wait: fetches that wait for records
  * are answered early, and connections that neither read nor send are closed.
  */
-import { limits, ProglogError } from "../base/index.ts";
-import { processMeter } from "../server/index.ts";
-import type { Account, Meter } from "../server/index.ts";
+import { ProglogError } from "../base/index.ts";
+import { processMeter } from "../service/index.ts";
+import type { Account, Meter } from "../service/index.ts";
+import * as limits from "./limits.ts";
 import { Lease, Pool } from "./pool.ts";
 
 export class Room {

@@ -1,4 +1,5 @@
-import { limits, settingInteger } from "../base/index.ts";
+import { settingInteger } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 /** Types of settings in DescribeConfigs. */
 const TYPE = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;

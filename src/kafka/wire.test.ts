@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { limits } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import { WireReader, WireWriter } from "./wire.ts";
 
 const MALFORMED = { code: "INVALID_ARGUMENT" };

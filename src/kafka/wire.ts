@@ -4,7 +4,8 @@
  * plus one and 0 means null. Flexible versions of a message use the compact form. As in Kafka, every
  * negative length of the plain form means null.
  */
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 const TWO_TO_32 = 4_294_967_296;
 /**

@@ -1,19 +1,20 @@
-import { assert, Deque, isError, limits, ProglogError } from "../base/index.ts";
+import { assert, Deque, isError, ProglogError } from "../base/index.ts";
 import type { Entry } from "../base/index.ts";
-import type { Control, SideState } from "./control.ts";
-import { controlAfter } from "./control.ts";
-import type { DiskFile } from "./disk.ts";
-import { diskFull, durably, isDiskFull } from "./disk-errors.ts";
-import { assertEntry, FENCE_BYTES, frameBytes, writeEntry, writeFence } from "./entry.ts";
-import type { FilePool } from "./file-pool.ts";
+import { diskFull, durably, isDiskFull } from "./disk/disk-errors.ts";
+import type { DiskFile } from "./disk/disk.ts";
+import type { FilePool } from "./disk/file-pool.ts";
+import { controlAfter } from "./format/control-entries.ts";
+import type { Control, SideState } from "./format/control-entries.ts";
+import { assertEntry, FENCE_BYTES, frameBytes, writeEntry, writeFence } from "./format/entry.ts";
+import type { Side } from "./format/side-file.ts";
+import type { StateFile, SyncedMark } from "./format/state-file.ts";
+import * as limits from "./limits.ts";
 import type { ResolvedLogOptions } from "./options.ts";
-import { cursorAfter } from "./scan.ts";
-import type { Cursor } from "./scan.ts";
-import { createSegment } from "./segment.ts";
-import type { SegmentList } from "./segment-list.ts";
-import type { Side } from "./side.ts";
-import type { StateFile, SyncedMark } from "./state-file.ts";
-import type { TailCache } from "./tail-cache.ts";
+import type { TailCache } from "./read/tail-cache.ts";
+import { cursorAfter } from "./segment/scan.ts";
+import type { Cursor } from "./segment/scan.ts";
+import type { SegmentList } from "./segment/segment-list.ts";
+import { createSegment } from "./segment/segment.ts";
 
 /**
  * Queued between entries when a segment is full: the state at this point, for the next segment's
@@ -29,7 +30,7 @@ interface Waiter {
   readonly reject: (error: ProglogError) => void;
 }
 
-export interface AppenderParts {
+export interface AppenderDeps {
   readonly options: ResolvedLogOptions;
   readonly segments: SegmentList;
   readonly files: FilePool;
@@ -81,7 +82,7 @@ export class Appender {
   #plannedFirstIndex: number;
   #plannedBytes: number;
   #waiters: Waiter[] = [];
-  #buffer = Buffer.allocUnsafeSlow(limits.groupBufferBytesInitial);
+  #buffer = Buffer.allocUnsafeSlow(limits.writeBufferBytesInitial);
 
   #running: Promise<void> | undefined;
   #exclusive = false;
@@ -94,22 +95,22 @@ export class Appender {
   #fenceDelayMs: number;
   #markedAt: number;
 
-  constructor(parts: AppenderParts) {
-    this.#options = parts.options;
-    this.#segments = parts.segments;
-    this.#files = parts.files;
-    this.#stateFile = parts.stateFile;
-    this.#tail = parts.tail;
-    this.#state = parts.options.state;
-    this.#replay = parts.replay;
-    this.#control = parts.control;
-    this.#appended = this.#written = this.#durable = parts.end;
-    this.#commitIndex = parts.commitIndex;
-    this.#file = parts.file;
-    this.#fenceDelayMs = parts.options.idleFenceMs;
-    this.#plannedFirstIndex = parts.segments.active.firstIndex;
-    this.#plannedBytes = parts.segments.active.sizeBytes;
-    this.#markedAt = parts.options.clock.monotonic();
+  constructor(deps: AppenderDeps) {
+    this.#options = deps.options;
+    this.#segments = deps.segments;
+    this.#files = deps.files;
+    this.#stateFile = deps.stateFile;
+    this.#tail = deps.tail;
+    this.#state = deps.options.state;
+    this.#replay = deps.replay;
+    this.#control = deps.control;
+    this.#appended = this.#written = this.#durable = deps.end;
+    this.#commitIndex = deps.commitIndex;
+    this.#file = deps.file;
+    this.#fenceDelayMs = deps.options.idleFenceMs;
+    this.#plannedFirstIndex = deps.segments.active.firstIndex;
+    this.#plannedBytes = deps.segments.active.sizeBytes;
+    this.#markedAt = deps.options.clock.monotonic();
   }
 
   get control(): Control {
@@ -326,7 +327,7 @@ export class Appender {
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       if ("roll" in next) break;
       const frame = frameBytes(next.payload.length);
-      if (group.length > 0 && bytes + frame > limits.groupWriteBytesMax) break;
+      if (group.length > 0 && bytes + frame > limits.writeBytesMax) break;
       group.push(next);
       bytes += frame;
       this.#queue.shift();

@@ -45,54 +45,54 @@
  * - The disk: `disk` (the interface), `disk-errors`, `real-disk`, `patient-disk` (waits for file
  *   descriptors), `space` (full disks), `overlay-disk` (changes in memory only).
  */
-export { nextAppendedAt } from "./clocks.ts";
-export type { Control, SideState } from "./control.ts";
-export { openDataDirectory } from "./data-directory.ts";
-export type { DataDirectory, DataDirectoryOptions } from "./data-directory.ts";
-export type { Disk, DiskFile } from "./disk.ts";
-export { ENTRY_TYPE, type Entry, type EntryType } from "../base/index.ts";
-export { ENTRY_HEADER_BYTES, FENCE_BYTES } from "./entry.ts";
-export type { ConfigurationAt, TermRun } from "./history.ts";
-export { decodeLogStart, encodeLogStart } from "./log-start.ts";
-export type { LogStart } from "./log-start.ts";
-export { Log } from "./log.ts";
-export { newClusterId } from "./meta.ts";
-export { EmbeddedRecords } from "./embedded-records.ts";
-export type { BatchesOptions, DurableRecords } from "./embedded-records.ts";
-export { durableRecords } from "./embedded-topics.ts";
-export type { CreateTopicOptions } from "./embedded-topics.ts";
-export { EmbeddedLog, openLog } from "./open-log.ts";
-export type { OpenLogOptions } from "./open-log.ts";
-export type { LogOptions } from "./options.ts";
-export { overlayDisk } from "./overlay-disk.ts";
-export type { ReadBatchesOptions, ReadEntriesOptions } from "./reader.ts";
-export { realDisk, syncDirectory, syncDirectorySync } from "./real-disk.ts";
-export type { RecoveryReport } from "./recovery.ts";
-export type { InTurn, EntrySource } from "./repair.ts";
-export type { DamagedRange } from "./scan.ts";
-export { decodeSide, encodeSide } from "./side.ts";
-export type { PrefixMarker, Side } from "./side.ts";
-export type { HardState } from "./state-file.ts";
-export { topicsIn } from "./log-state.ts";
-export { CommittedTopics } from "./committed-topics.ts";
+export { type Entry, ENTRY_TYPE, type EntryType } from "../base/index.ts";
+export { nextAppendedAt } from "./cleanup/segment-ages.ts";
+export { emptiedTopics, isEmptied, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
+export {
+  type DataDirectory,
+  type DataDirectoryOptions,
+  openDataDirectory,
+} from "./directory/data-directory.ts";
+export { diskFull } from "./disk/disk-errors.ts";
+export type { Disk, DiskFile } from "./disk/disk.ts";
+export { overlayDisk } from "./disk/overlay-disk.ts";
+export { realDisk, syncDirectory, syncDirectorySync } from "./disk/real-disk.ts";
+export type { Control, SideState } from "./format/control-entries.ts";
+export { ENTRY_HEADER_BYTES, FENCE_BYTES } from "./format/entry.ts";
+export { eraseRecords, type OffsetRange } from "./format/erased-batch.ts";
+export { decodeLogStart, encodeLogStart, type LogStart } from "./format/log-start.ts";
+export { newClusterId } from "./format/meta-file.ts";
+export { decodeSide, encodeSide, type PrefixMarker, type Side } from "./format/side-file.ts";
+export type { HardState } from "./format/state-file.ts";
 export {
   comparePartitions,
   decodeRemovals,
   decodeTopicChange,
   DEFAULT_PARTITION,
+  DEFAULT_TOPIC_ID,
   encodeParts,
   encodeRemovals,
   encodeTopicChange,
+  type Erasure,
   offsetsOf,
   PART_HEAD_BYTES,
+  type PartitionId,
   partsOf,
-} from "./topic-entry.ts";
-export { eraseRecords, type OffsetRange } from "./erased-batch.ts";
-export { checkErasure, tryErasure } from "./erasures.ts";
-export type { Erasure, PartitionId, Removal, TopicChange, TopicPart } from "./topic-entry.ts";
-export type { CommittedPartition, PartitionReads } from "./topic-reader.ts";
-export { planChange } from "./topic-changes.ts";
-export type { TopicRequest } from "./topic-changes.ts";
-export { emptiedTopics } from "./topic-retention.ts";
-export { type Partition, type Topic, TopicTable } from "./topic-table.ts";
-export { logWire } from "./wire.ts";
+  type Removal,
+  type TopicChange,
+  type TopicPart,
+} from "./format/topic-entry.ts";
+export { logWire } from "./format/wire.ts";
+export { Log } from "./log.ts";
+export type { LogOptions } from "./options.ts";
+export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
+export type { CommittedPartition, PartitionReads } from "./read/topic-reader.ts";
+export type { ConfigurationAt, TermRun } from "./recovery/history.ts";
+export type { RecoveryReport } from "./recovery/recovery.ts";
+export type { EntrySource, InTurn } from "./recovery/repair.ts";
+export type { DamagedRange } from "./segment/scan.ts";
+export { CommittedTopics } from "./topics/committed-topics.ts";
+export { checkErasure, tryErasure } from "./topics/erasures.ts";
+export { topicsIn } from "./topics/log-state.ts";
+export { planChange, type TopicRequest } from "./topics/topic-changes.ts";
+export { type Partition, type Topic, TopicTable } from "./topics/topic-table.ts";

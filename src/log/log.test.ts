@@ -5,11 +5,11 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { decodeBatch, encodeBatch, ENTRY_TYPE, stampBatch } from "../base/index.ts";
 import type { Entry } from "../base/index.ts";
-import { encodeLogStart } from "./log-start.ts";
-import type { LogStart } from "./log-start.ts";
+import { realDisk } from "./disk/real-disk.ts";
+import { encodeLogStart } from "./format/log-start.ts";
+import type { LogStart } from "./format/log-start.ts";
 import { Log } from "./log.ts";
 import type { LogOptions } from "./options.ts";
-import { realDisk } from "./real-disk.ts";
 
 const text = (value: string): Uint8Array => new TextEncoder().encode(value);
 

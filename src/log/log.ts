@@ -1,36 +1,41 @@
 import { join } from "node:path";
-import {
-  assert,
-  ENTRY_TYPE,
-  isEmptiedBatch,
-  limits,
-  ProglogError,
-  TOPICS_LEVEL,
-} from "../base/index.ts";
+import { assert, ENTRY_TYPE, isEmptiedBatch, ProglogError, TOPICS_LEVEL } from "../base/index.ts";
 import type { Entry, ReclaimStatus } from "../base/index.ts";
 import { Appender } from "./appender.ts";
-import { BatchRetention, expiredEnd } from "./batch-retention.ts";
-import { SegmentAges } from "./clocks.ts";
-import { CommittedTopics } from "./committed-topics.ts";
-import type { Control } from "./control.ts";
-import { forgetFront, installMarker, writeBeforeCut } from "./cut.ts";
-import { directoryError, durably, isDiskError, isDiskFull } from "./disk-errors.ts";
-import { ENTRY_HEADER_BYTES } from "./entry.ts";
-import { ErasedSegments } from "./erased-segments.ts";
-import { withoutErased } from "./erasures.ts";
-import { FilePool } from "./file-pool.ts";
-import { lastConfiguration, lastLogStart, replay, termRunsOf, topicsBefore } from "./history.ts";
-import type { ConfigurationAt, TermRun } from "./history.ts";
-import { Indexes } from "./indexes.ts";
-import type { LogStart } from "./log-start.ts";
-import { LogState } from "./log-state.ts";
+import { BatchRetention, expiredEnd } from "./cleanup/batch-retention.ts";
+import { ErasedSegments } from "./cleanup/erased-segments.ts";
+import { Reclaim } from "./cleanup/reclaim.ts";
+import { dropCountMax, planRetention } from "./cleanup/retention.ts";
+import { SegmentAges } from "./cleanup/segment-ages.ts";
+import { TopicRetention } from "./cleanup/topic-retention.ts";
+import { directoryError, durably, isDiskError, isDiskFull } from "./disk/disk-errors.ts";
+import { FilePool } from "./disk/file-pool.ts";
+import type { Control } from "./format/control-entries.ts";
+import { ENTRY_HEADER_BYTES } from "./format/entry.ts";
+import type { LogStart } from "./format/log-start.ts";
+import { decodeSide, markerOf } from "./format/side-file.ts";
+import type { PrefixMarker } from "./format/side-file.ts";
+import type { HardState, StateFile } from "./format/state-file.ts";
+import { DEFAULT_PARTITION, offsetsOf, partsOf } from "./format/topic-entry.ts";
+import type { Removal } from "./format/topic-entry.ts";
+import { SpaceGuard } from "./free-space.ts";
+import * as limits from "./limits.ts";
 import { resolveLogOptions } from "./options.ts";
 import type { LogOptions, ResolvedLogOptions } from "./options.ts";
-import { Reclaim } from "./reclaim.ts";
-import { Reader, readTwice } from "./reader.ts";
-import type { ReadBatchesOptions, ReadEntriesOptions } from "./reader.ts";
-import { recover, reportRecovery } from "./recovery.ts";
-import type { Recovered, RecoveryReport } from "./recovery.ts";
+import { Reader, readTwice } from "./read/reader.ts";
+import type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
+import { TailCache } from "./read/tail-cache.ts";
+import { CommittedPartition, TopicReader } from "./read/topic-reader.ts";
+import {
+  lastConfiguration,
+  lastLogStart,
+  replay,
+  termRunsOf,
+  topicsBefore,
+} from "./recovery/history.ts";
+import type { ConfigurationAt, TermRun } from "./recovery/history.ts";
+import { recover, reportRecovery } from "./recovery/recovery.ts";
+import type { Recovered, RecoveryReport } from "./recovery/recovery.ts";
 import {
   atOnce,
   changedMeanwhile,
@@ -39,24 +44,19 @@ import {
   RepairLock,
   Rebuild,
   refusalOf,
-} from "./repair.ts";
-import type { EntrySource, InTurn, RebuildOptions } from "./repair.ts";
-import { dropCountMax, planRetention } from "./retention.ts";
-import type { Cursor, DamagedRange } from "./scan.ts";
-import { Scrub } from "./scrub.ts";
-import { SegmentList } from "./segment-list.ts";
-import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "./segment-files.ts";
-import { closingSide, newSalt, Segment, startOf, writeClosingSide } from "./segment.ts";
-import { decodeSide, markerOf } from "./side.ts";
-import type { PrefixMarker } from "./side.ts";
-import { SpaceGuard } from "./space.ts";
-import type { HardState, StateFile } from "./state-file.ts";
-import { TailCache } from "./tail-cache.ts";
-import { DEFAULT_PARTITION, offsetsOf, partsOf } from "./topic-entry.ts";
-import type { Removal } from "./topic-entry.ts";
-import { CommittedPartition, TopicReader } from "./topic-reader.ts";
-import { TopicRetention } from "./topic-retention.ts";
-import type { Partition, TopicTable } from "./topic-table.ts";
+} from "./recovery/repair.ts";
+import type { EntrySource, InTurn, RebuildOptions } from "./recovery/repair.ts";
+import { Scrub } from "./recovery/scrub.ts";
+import { forgetFront, installMarker, writeBeforeCut } from "./recovery/truncation.ts";
+import { Indexes } from "./segment/indexes.ts";
+import type { Cursor, DamagedRange } from "./segment/scan.ts";
+import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "./segment/segment-files.ts";
+import { SegmentList } from "./segment/segment-list.ts";
+import { closingSide, newSalt, Segment, startOf, writeClosingSide } from "./segment/segment.ts";
+import { CommittedTopics } from "./topics/committed-topics.ts";
+import { withoutErased } from "./topics/erasures.ts";
+import { LogState } from "./topics/log-state.ts";
+import type { Partition, TopicTable } from "./topics/topic-table.ts";
 
 /**
  * One log on one disk. Raft reads entries by index; clients read records by offset.

@@ -1,5 +1,4 @@
 import {
-  limits,
   ProglogError,
   silentObserver,
   soleVoter,
@@ -7,10 +6,11 @@ import {
   systemRandom,
 } from "../base/index.ts";
 import type { Clock, Configuration, Observer, Random } from "../base/index.ts";
-import { noSideState } from "./control.ts";
-import type { SideState } from "./control.ts";
-import type { Disk } from "./disk.ts";
-import { realDisk } from "./real-disk.ts";
+import type { Disk } from "./disk/disk.ts";
+import { realDisk } from "./disk/real-disk.ts";
+import { noSideState } from "./format/control-entries.ts";
+import type { SideState } from "./format/control-entries.ts";
+import * as limits from "./limits.ts";
 
 /** Options for opening a log. Only `directory` is required. */
 export interface LogOptions {

@@ -94,7 +94,11 @@ describe("joining", () => {
 test("a snapshot with invalid addresses is ignored", () => {
   const snapshotOf = (address: unknown): string =>
     JSON.stringify({
-      ...{ format: 1, name: "x", member_time: 1, event_time: 1, query_time: 1 },
+      format: 1,
+      name: "x",
+      member_time: 1,
+      event_time: 1,
+      query_time: 1,
       addresses: ["h:1", address],
     });
   for (const address of ["[::1]:7", "10.0.0.1:65535", "name"]) {

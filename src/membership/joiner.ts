@@ -1,10 +1,11 @@
-import { below, limits, ProglogError } from "../base/index.ts";
+import { below, ProglogError } from "../base/index.ts";
 import type { Clock, Observer, Random } from "../base/index.ts";
 import type { Address } from "../gossip/index.ts";
 import { Deferred } from "./deferred.ts";
+import * as limits from "./limits.ts";
 import type { Addresses } from "./ports.ts";
 
-export interface JoinerParts {
+export interface JoinerDeps {
   readonly clock: Clock;
   readonly random: Random;
   readonly observer: Observer;
@@ -17,10 +18,10 @@ export interface JoinerParts {
 
 /** Resolves the names of seeds and joins through them, once or until one has answered. */
 export class Joiner {
-  readonly #parts: JoinerParts;
+  readonly #deps: JoinerDeps;
 
-  constructor(parts: JoinerParts) {
-    this.#parts = parts;
+  constructor(deps: JoinerDeps) {
+    this.#deps = deps;
   }
 
   /**
@@ -42,7 +43,7 @@ export class Joiner {
     signal: AbortSignal,
     remembered: readonly string[] = [],
   ): Promise<number> {
-    const { observer, random } = this.#parts;
+    const { observer, random } = this.#deps;
     addresses.forEach(parseSeed);
     for (let attempt = 1; !signal.aborted; attempt++) {
       const some = draw(remembered, limits.rememberedTriedMax, random);
@@ -62,7 +63,7 @@ export class Joiner {
 
   /** Joins through those `addresses` that are not in `known`. Ignores failures. */
   async meet(addresses: readonly string[], known: readonly Address[]): Promise<void> {
-    const { addresses: form, observer } = this.#parts;
+    const { addresses: form, observer } = this.#deps;
     const keyOf = (ip: Uint8Array, port: number): string => `${form.format(ip)} ${port}`;
     const others = new Set(known.map(({ ip, port }) => keyOf(ip, port)));
     const attempt = new Attempt(addresses.map(parseSeed));
@@ -100,7 +101,7 @@ export class Joiner {
     ignoreOld: boolean,
     isLeftOut: (ip: Uint8Array, port: number) => boolean,
   ): Promise<void> {
-    const found = await this.#parts.addresses.resolve(host).catch((error: unknown) => {
+    const found = await this.#deps.addresses.resolve(host).catch((error: unknown) => {
       attempt.failures.push(`${host}: ${sentenceOf(error)}`);
       return [];
     });
@@ -111,7 +112,7 @@ export class Joiner {
     const tries = others
       .filter((ip) => !isLeftOut(ip, port))
       .map((ip) =>
-        this.#parts.exchange({ ip, port }, ignoreOld).then(
+        this.#deps.exchange({ ip, port }, ignoreOld).then(
           () => attempt.succeed(),
           (error: unknown) => attempt.failures.push(`${host}:${port}: ${sentenceOf(error)}`),
         ),
@@ -120,7 +121,7 @@ export class Joiner {
   }
 
   #isOwn(ip: Uint8Array, port: number): boolean {
-    const { own, addresses } = this.#parts;
+    const { own, addresses } = this.#deps;
     return port === own.port && addresses.format(ip) === addresses.format(own.ip);
   }
 
@@ -128,7 +129,7 @@ export class Joiner {
   #backOff(attempt: number): number {
     const doubled = limits.joinRetryMsMin * 2 ** Math.min(attempt - 1, 10);
     const longest = Math.min(limits.joinRetryMsMax, doubled);
-    return longest * (0.5 + below(this.#parts.random, 50) / 100);
+    return longest * (0.5 + below(this.#deps.random, 50) / 100);
   }
 
   /** Resolves after `ms`, or when the signal is aborted. */
@@ -139,7 +140,7 @@ export class Joiner {
         signal.removeEventListener("abort", done);
         resolve();
       };
-      const cancel = this.#parts.clock.after(ms, done);
+      const cancel = this.#deps.clock.after(ms, done);
       signal.addEventListener("abort", done);
       if (signal.aborted) done();
     });

@@ -1,5 +1,5 @@
-import { limits } from "../base/index.ts";
 import type { Clock, Fields, LogLevel, Observer } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 /**
  * Limits log lines about members. A normal cluster never reaches the limit. In a flood, one line a second is logged,

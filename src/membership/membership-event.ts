@@ -1,5 +1,5 @@
-import { limits } from "../base/index.ts";
 import type { IncomingQuery, Member } from "../gossip/index.ts";
+import * as limits from "./limits.ts";
 
 export type MembershipEvent =
   | { readonly kind: "join" | "leave" | "failed" | "update" | "reap"; readonly member: Member }

@@ -9,13 +9,14 @@ import { isDeepStrictEqual } from "node:util";
 import { startMember, statuses, until } from "../../test/support/memberships.ts";
 import type { RunningMember } from "../../test/support/memberships.ts";
 import { skipUnless } from "../../test/support/require.ts";
-import { limits, systemRandom } from "../base/index.ts";
+import { systemRandom } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { Gossip, PROFILES, VERSIONS } from "../gossip/index.ts";
+import { encodePacket } from "../transport/gossip/packet.ts";
 import { Keyring, resolveHost, serfCodec } from "../transport/index.ts";
-import { encodePacket } from "../transport/gossip-packet.ts";
 import { readSnapshot } from "./index.ts";
 import type { MembershipEvent, SnapshotStore } from "./index.ts";
+import * as limits from "./limits.ts";
 
 const KEY = Buffer.alloc(32, 7);
 
@@ -161,7 +162,10 @@ describe("membership", () => {
       const lost: string[] = [];
       const { port } = two;
       const back = await startMember(t, "two", {
-        ...{ keys, port, host: "0.0.0.0", address: { ip: Uint8Array.of(127, 0, 0, 2), port } },
+        keys,
+        port,
+        host: "0.0.0.0",
+        address: { ip: Uint8Array.of(127, 0, 0, 2), port },
         onConflictLost: ({ message }) => void lost.push(message),
       });
       await back.membership.join([one.address]);

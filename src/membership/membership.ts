@@ -2,7 +2,6 @@ import {
   assert,
   formatAddress,
   labelsBy,
-  limits,
   ProglogError,
   silentObserver,
   systemClock,
@@ -24,11 +23,12 @@ import type {
 } from "../gossip/index.ts";
 import { Deferred } from "./deferred.ts";
 import { isSeed, Joiner } from "./joiner.ts";
-import { changeKeys, KeyQueries, RunningQueries } from "./queries.ts";
+import * as limits from "./limits.ts";
 import { LogBudget } from "./log-budget.ts";
 import { EventHub } from "./membership-event.ts";
 import type { Listener, MembershipEvent } from "./membership-event.ts";
 import type { Addresses, GossipKeys, GossipWire } from "./ports.ts";
+import { changeKeys, KeyQueries, RunningQueries } from "./queries.ts";
 import type { QueryAnswer } from "./queries.ts";
 import { readSnapshot, SnapshotKeeper } from "./snapshot.ts";
 import type { Snapshot, SnapshotStore } from "./snapshot.ts";

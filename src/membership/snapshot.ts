@@ -1,10 +1,11 @@
 import { constants } from "node:fs";
 import { mkdir, readFile, rename, rm, writeFile } from "node:fs/promises";
 import * as path from "node:path";
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import type { Clocks } from "../gossip/index.ts";
 import { isSeed } from "./joiner.ts";
+import * as limits from "./limits.ts";
 
 /** State for the next start: the addresses of other members, and the Lamport times that tell old events. */
 export interface Snapshot {

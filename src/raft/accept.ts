@@ -1,10 +1,10 @@
 /** How a follower handles appends, heartbeats and snapshots from its leader (paper 5.3, 7). */
 import { ACCEPTED, type Core } from "./core.ts";
 import { cureBy } from "./damage.ts";
-import { Membership } from "./membership.ts";
+import { Membership } from "./members/membership.ts";
+import { switchConfiguration } from "./members/switch.ts";
 import type { AppendEntries, Heartbeat, InstallSnapshot } from "./message.ts";
 import type { StepResult } from "./result.ts";
-import { switchConfiguration } from "./switch.ts";
 
 /**
  * Appends the missing entries and truncates only from the first conflict: a delayed or repeated

@@ -2,8 +2,8 @@
 import { ENTRY_TYPE } from "../base/index.ts";
 import { ACCEPTED, type Core } from "./core.ts";
 import type { ReplicaId } from "./entry.ts";
+import { jointVote, type VoteResult } from "./members/quorum.ts";
 import type { RequestPreVote, RequestVote } from "./message.ts";
-import { jointVote, type VoteResult } from "./quorum.ts";
 import type { StepResult } from "./result.ts";
 import type { Votes } from "./role.ts";
 import { becomeCandidate, becomePreCandidate } from "./transitions.ts";

@@ -19,12 +19,12 @@ export {
   changeConfiguration,
   type ConfigurationRefusal,
   type ConfigurationResult,
-} from "./configuration.ts";
+} from "./members/configuration.ts";
 export {
   decodeConfigurationEntry,
   encodeConfigurationEntry,
   resultOf,
-} from "./configuration-entry.ts";
+} from "./members/configuration-entry.ts";
 export type * from "./entry.ts";
 export type * from "./event.ts";
 export type * from "./message.ts";
@@ -34,4 +34,4 @@ export type { Progress, ProgressState } from "./progress.ts";
 export type * from "./peer-message.ts";
 export type * from "./ready.ts";
 export type * from "./result.ts";
-export type * from "./storage.ts";
+export type * from "./log/storage.ts";

@@ -1,5 +1,5 @@
 import type { Entry, ReplicaId } from "./entry.ts";
-import type { Snapshot } from "./storage.ts";
+import type { Snapshot } from "./log/storage.ts";
 
 /**
  * Messages between replicas. Each carries sender, receiver and the sender's term. Forwarded

@@ -1,7 +1,7 @@
 import { assert, type Random } from "../base/index.ts";
 import type { Entry, ReplicaId } from "./entry.ts";
 import type { RaftObserver } from "./event.ts";
-import type { Snapshot, Storage } from "./storage.ts";
+import type { Snapshot, Storage } from "./log/storage.ts";
 
 /** Offset and timestamp of a leader's next entry. */
 export type NextPlace = Pick<Entry, "baseOffset" | "appendedAt">;

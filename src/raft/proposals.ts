@@ -1,11 +1,14 @@
 /** Validates proposals and appends them to the leader's log. */
 import { ENTRY_TYPE } from "../base/index.ts";
-import { changeConfiguration, isJoint, leavesJoint } from "./configuration.ts";
-import { decodeConfigurationEntry, encodeConfigurationEntry } from "./configuration-entry.ts";
 import type { Core } from "./core.ts";
 import type { ConfigurationChange, NewEntry } from "./entry.ts";
 import type { RefusalReason } from "./event.ts";
-import { bytesOf } from "./raft-log.ts";
+import { bytesOf } from "./log/raft-log.ts";
+import {
+  decodeConfigurationEntry,
+  encodeConfigurationEntry,
+} from "./members/configuration-entry.ts";
+import { changeConfiguration, isJoint, leavesJoint } from "./members/configuration.ts";
 import { broadcastAppend } from "./replication.ts";
 import type { ProposeResult } from "./result.ts";
 import type { LeaderState } from "./role.ts";

@@ -1,24 +1,24 @@
 import { assert, type Configuration, ENTRY_TYPE } from "../base/index.ts";
-import { appliedEntries, appliedSnapshot } from "./applied.ts";
-import { changeConfiguration } from "./configuration.ts";
-import { encodeConfigurationEntry } from "./configuration-entry.ts";
 import { ACCEPTED, Core } from "./core.ts";
 import { noteRepaired } from "./damage.ts";
 import { maybeCampaign } from "./election.ts";
 import type { ConfigurationChange, Entry, NewEntry, ReplicaId } from "./entry.ts";
 import * as follower from "./follower.ts";
 import * as leader from "./leader.ts";
+import { appliedEntries, appliedSnapshot } from "./log/applied.ts";
+import { encodeConfigurationEntry } from "./members/configuration-entry.ts";
+import { changeConfiguration } from "./members/configuration.ts";
+import { switchConfiguration } from "./members/switch.ts";
 import type { Message, StorageAppendResponse, StorageResponse } from "./message.ts";
 import { type RaftOptions, settingsOf, type NextPlace } from "./options.ts";
 import type { Progress } from "./progress.ts";
 import { proposeAsLeader } from "./proposals.ts";
 import { requestRead } from "./reads.ts";
-import type { Ready, RoleName } from "./ready.ts";
 import { ReadyQueue } from "./ready-queue.ts";
+import type { Ready, RoleName } from "./ready.ts";
 import { sendAppend } from "./replication.ts";
 import type { ProposeResult, ReadIndexResult, StepResult } from "./result.ts";
 import { stepMessage } from "./step.ts";
-import { switchConfiguration } from "./switch.ts";
 import { reasonToRefuse } from "./validate.ts";
 
 /**

@@ -1,6 +1,6 @@
 import type { ReplicaId } from "./entry.ts";
-import type { Membership } from "./membership.ts";
-import { jointCommitted } from "./quorum.ts";
+import type { Membership } from "./members/membership.ts";
+import { jointCommitted } from "./members/quorum.ts";
 
 export interface ReadRequest {
   readonly readId: number;

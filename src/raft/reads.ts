@@ -2,8 +2,8 @@
  * Reads on the leader (thesis 6.4): returns the current commit index after the leadership is
  * confirmed.
  */
-import { limits } from "../base/index.ts";
 import { ACCEPTED, type Core } from "./core.ts";
+import * as limits from "./limits.ts";
 import type { ReadRequest } from "./read-index.ts";
 import { broadcastHeartbeat } from "./replication.ts";
 import type { StepResult } from "./result.ts";

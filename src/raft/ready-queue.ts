@@ -1,9 +1,9 @@
 import { assert } from "../base/index.ts";
 import type { Core } from "./core.ts";
 import type { Entry } from "./entry.ts";
+import type { HardState, Snapshot } from "./log/storage.ts";
 import type { Message, StorageAppendResponse, StorageResponse } from "./message.ts";
 import type { Ready, SoftState, StorageApply } from "./ready.ts";
-import type { HardState, Snapshot } from "./storage.ts";
 
 /**
  * Returns each piece of work once, in the safe order: make durable, then send, then apply (thesis

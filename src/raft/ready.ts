@@ -1,6 +1,6 @@
 import type { Entry, ReplicaId } from "./entry.ts";
+import type { HardState, Snapshot } from "./log/storage.ts";
 import type { Message, StorageResponse } from "./message.ts";
-import type { HardState, Snapshot } from "./storage.ts";
 
 export type RoleName = "follower" | "preCandidate" | "candidate" | "leader";
 

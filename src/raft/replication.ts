@@ -2,9 +2,9 @@
 import { assert } from "../base/index.ts";
 import type { Core } from "./core.ts";
 import type { ReplicaId } from "./entry.ts";
+import { bytesOf } from "./log/raft-log.ts";
+import { jointCommitted, jointVote } from "./members/quorum.ts";
 import type { Progress } from "./progress.ts";
-import { jointCommitted, jointVote } from "./quorum.ts";
-import { bytesOf } from "./raft-log.ts";
 import type { LeaderState } from "./role.ts";
 
 /**

@@ -2,14 +2,15 @@
  * Validates messages before the core handles them. The link has verified the sender, but not the
  * content.
  */
-import { ENTRY_TYPE, FILE_ONLY_TYPES, limits, ProglogError } from "../base/index.ts";
+import { ENTRY_TYPE, FILE_ONLY_TYPES, ProglogError } from "../base/index.ts";
 import type { Configuration, ConfigurationMember } from "../base/index.ts";
-import { decodeConfigurationEntry } from "./configuration-entry.ts";
 import type { Core } from "./core.ts";
 import type { Entry } from "./entry.ts";
 import type { RefusalReason } from "./event.ts";
+import * as limits from "./limits.ts";
+import type { Snapshot } from "./log/storage.ts";
+import { decodeConfigurationEntry } from "./members/configuration-entry.ts";
 import type { AppendEntries, Message, MessageKind } from "./message.ts";
-import type { Snapshot } from "./storage.ts";
 
 type Check<K extends MessageKind> = (
   message: Extract<Message, { kind: K }>,

@@ -1,5 +1,6 @@
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import type { Configuration, ConfigurationMember } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 /** A proposed cluster: its id and initial members. */
 export interface Proposal {

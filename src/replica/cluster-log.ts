@@ -24,12 +24,12 @@ import type {
 } from "../base/index.ts";
 import type { CommittedPartition, Partition, Topic } from "../log/index.ts";
 import type { ReplicaId } from "../raft/index.ts";
-import { refuseEarly } from "./checks.ts";
-import { ForwardedAppends } from "./forwarded.ts";
-import type { ResumeTrace } from "./forwarded.ts";
-import { Forwarder } from "./forwarding.ts";
-import type { AskLeader } from "./forwarding.ts";
-import { LeaderWait } from "./leader-wait.ts";
+import { refuseEarly } from "./appends/checks.ts";
+import { LeaderWait } from "./forward/leader-wait.ts";
+import { ForwardedAppends } from "./forward/receiver.ts";
+import type { ResumeTrace } from "./forward/receiver.ts";
+import { Forwarder } from "./forward/sender.ts";
+import type { AskLeader } from "./forward/sender.ts";
 import type { AppendAllOptions } from "./options.ts";
 import type { CommittedRecords, Replica } from "./replica.ts";
 

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { limits, NO_MEMBERS, systemClock } from "../base/index.ts";
+import * as limits from "../agent/limits.ts";
+import { NO_MEMBERS, systemClock } from "../base/index.ts";
 import type { Configuration } from "../base/index.ts";
-import type { Consensus } from "./consensus.ts";
+import type { Consensus } from "./consensus/consensus.ts";
 import { Members } from "./members.ts";
 
 const LEARNER = { replicaId: 2, name: "b" };

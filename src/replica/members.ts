@@ -1,7 +1,8 @@
-import { encodeConfiguration, limits, membersOf, ProglogError } from "../base/index.ts";
+import { encodeConfiguration, membersOf, ProglogError } from "../base/index.ts";
 import type { Clock, Configuration, ConfigurationMember } from "../base/index.ts";
 import type { ConfigurationOperation, ReplicaId } from "../raft/index.ts";
-import type { Consensus } from "./consensus.ts";
+import type { Consensus } from "./consensus/consensus.ts";
+import * as limits from "./limits.ts";
 
 interface Change {
   readonly index: number;

@@ -9,9 +9,8 @@ import type {
   ServerInfo,
 } from "../base/index.ts";
 import type { ReplicaId, RoleName } from "../raft/index.ts";
-import type { Peers } from "./ports.ts";
-import type { ProducerTable } from "./producers.ts";
-import type { ReplicaLog } from "./ports.ts";
+import type { Peers, ReplicaLog } from "./ports.ts";
+import type { ProducerTable } from "./producers/producers.ts";
 
 /** The options of an atomic append to several partitions. */
 export type AppendAllOptions = Pick<AppendOptions, "origin" | "signal" | "span">;

@@ -1,11 +1,12 @@
-import { AssertionError, limits, ProglogError } from "../base/index.ts";
+import { AssertionError, ProglogError } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import type { DamagedRange, Entry, InTurn } from "../log/index.ts";
 import type { FetchedEntries, FetchEntries, PeerMessage, ReplicaId } from "../raft/index.ts";
-import { checkReceived } from "./entries.ts";
+import { checkReceived } from "./consensus/entry-checks.ts";
+import * as limits from "./limits.ts";
 import type { Peers, ReplicaLog } from "./ports.ts";
 
-export interface RepairParts {
+export interface RepairDeps {
   readonly log: ReplicaLog;
   readonly name: string;
   readonly replicaId: ReplicaId;
@@ -36,7 +37,7 @@ interface Asked {
  * unknown.
  */
 export class Repair {
-  readonly #parts: RepairParts;
+  readonly #deps: RepairDeps;
   #asked: Asked | undefined;
   #requests = 0;
   #cancel: (() => void) | undefined;
@@ -45,26 +46,26 @@ export class Repair {
   /** Failed attempts for the damage at `fromIndex`. Each attempt uses the next source. */
   #failed = { fromIndex: 0, attempts: 0 };
 
-  constructor(parts: RepairParts) {
-    this.#parts = parts;
+  constructor(deps: RepairDeps) {
+    this.#deps = deps;
   }
 
   /** Whether appends must wait: committed entries of the active segment are damaged. */
   get holdsAppends(): boolean {
-    const { log, commitIndex } = this.#parts;
+    const { log, commitIndex } = this.#deps;
     return log.tailDamage.some(({ fromIndex }) => fromIndex <= commitIndex());
   }
 
   /** Whether committed entries are damaged. */
   isNeeded(): boolean {
-    return this.#mayRepair(this.#parts.log, this.#parts.commitIndex());
+    return this.#mayRepair(this.#deps.log, this.#deps.commitIndex());
   }
 
   /**
    * Whether another replica may still have the damaged entries: not every source has failed twice.
    */
   get hasUntriedSources(): boolean {
-    const { length } = this.#parts.sources();
+    const { length } = this.#deps.sources();
     return this.#failures < length * 2;
   }
 
@@ -74,7 +75,7 @@ export class Repair {
 
   /** The next range to repair. Damage that only a new server would need comes last. */
   #next(): DamagedRange | undefined {
-    const { damage, hiddenDamage } = this.#parts.log;
+    const { damage, hiddenDamage } = this.#deps.log;
     if (this.isNeeded()) return damage[0];
     return damage.length === 0 ? hiddenDamage[0] : undefined;
   }
@@ -82,7 +83,7 @@ export class Repair {
   /** Starts periodic repair attempts. */
   start(): void {
     if (this.#closed || this.#cancel !== undefined || this.#repairing !== undefined) return;
-    this.#cancel = this.#parts.clock.after(limits.repairRetryMs, () => {
+    this.#cancel = this.#deps.clock.after(limits.repairRetryMs, () => {
       this.#cancel = undefined;
       this.#repairing = this.#pass().finally(() => {
         this.#repairing = undefined;
@@ -104,11 +105,11 @@ export class Repair {
   }
 
   async #pass(): Promise<void> {
-    const { log, keepIndex, inTurn, observer, onRepaired, onFailed } = this.#parts;
+    const { log, keepIndex, inTurn, observer, onRepaired, onFailed } = this.#deps;
     // A marker may have replaced the damaged entries.
     if (!this.isNeeded()) onRepaired();
     const next = this.#next();
-    if (next === undefined || this.#parts.sources().length === 0) return;
+    if (next === undefined || this.#deps.sources().length === 0) return;
     const source = (from: number, to: number): Promise<readonly Entry[]> => this.#fetch(from, to);
     try {
       await this.#checkHeld(next);
@@ -145,7 +146,7 @@ export class Repair {
   }
 
   #fetch(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
-    const { peers, name: log, replicaId: from, sources, clock } = this.#parts;
+    const { peers, name: log, replicaId: from, sources, clock } = this.#deps;
     const all = sources();
     const to = all[this.#failures % Math.max(all.length, 1)];
     if (to === undefined || this.#closed) return Promise.resolve([]);
@@ -180,7 +181,7 @@ export class Repair {
 
   /** Returns only committed entries, read from disk with verified checksums. */
   async #answer({ from: to, to: from, request, fromIndex, toIndex }: FetchEntries): Promise<void> {
-    const { log, name, peers, commitIndex } = this.#parts;
+    const { log, name, peers, commitIndex } = this.#deps;
     const last = Math.min(toIndex, commitIndex());
     let entries: readonly Entry[] = [];
     if (fromIndex >= log.firstIndex && fromIndex <= last) {

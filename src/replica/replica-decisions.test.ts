@@ -1,7 +1,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { encodeBatch, limits } from "../base/index.ts";
+import { encodeBatch } from "../base/index.ts";
 import type { AppendAnswer, AppendStream, RecordInput } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import { bytesOf, isPending, offsets, record, rejects, startFixture } from "./testing/harness.ts";
 
 // --- idempotence ----------------------------------------------------------------------------------

@@ -14,7 +14,7 @@ import {
 import type { AppendAnswer, ProducerIdentity } from "../base/index.ts";
 import { Log, realDisk } from "../log/index.ts";
 import type { Disk, LogOptions } from "../log/index.ts";
-import { ProducerTable } from "./producers.ts";
+import { ProducerTable } from "./producers/producers.ts";
 import { Replica } from "./replica.ts";
 import { bytesOf, fixtureOptions } from "./testing/harness.ts";
 

@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { limits, ProglogError } from "../base/index.ts";
-import type { AppendAnswer, ConfigurationMember } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
+import type { AppendAnswer, AppendStream, ConfigurationMember } from "../base/index.ts";
 import { ENTRY_TYPE } from "../log/index.ts";
-import { ProducerTable } from "./producers.ts";
-import type { AppendStream } from "../base/index.ts";
+import * as limits from "./limits.ts";
+import { ProducerTable } from "./producers/producers.ts";
 import { Replica } from "./replica.ts";
 import { FakeLog } from "./testing/fake-log.ts";
 import { fixtureOptions, isPending, record, rejects, startFixture } from "./testing/harness.ts";

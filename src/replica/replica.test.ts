@@ -1,17 +1,12 @@
 import assert from "node:assert/strict";
 import { setImmediate as afterTurn } from "node:timers/promises";
 import { test } from "node:test";
-import {
-  decodeBatch,
-  encodeBatch,
-  limits,
-  readBatchHeader,
-  silentObserver,
-} from "../base/index.ts";
+import { decodeBatch, encodeBatch, readBatchHeader, silentObserver } from "../base/index.ts";
 import type { Configuration } from "../base/index.ts";
 import { ENTRY_TYPE } from "../log/index.ts";
-import type { CommitLog } from "../server/commit-log.ts";
-import { ProducerTable } from "./producers.ts";
+import type { CommitLog } from "../service/commit-log.ts";
+import * as limits from "./limits.ts";
+import { ProducerTable } from "./producers/producers.ts";
 import { Replica } from "./replica.ts";
 import { FakeLog } from "./testing/fake-log.ts";
 import {
@@ -195,7 +190,7 @@ test("batches and groups stay within their limits", async () => {
 
 test("one turn decides a limited number of appends, even of empty records", async () => {
   const { log, replica } = await startFixture();
-  const appends = Array.from({ length: limits.groupProposalsMax + 1 }, () =>
+  const appends = Array.from({ length: limits.roundProposalsMax + 1 }, () =>
     replica.append({ value: null }),
   );
   const before = log.syncCount;
@@ -203,7 +198,7 @@ test("one turn decides a limited number of appends, even of empty records", asyn
   assert.equal(log.syncCount - before, 2);
   assert.deepEqual(
     recordEntries(log).map(({ recordCount }) => recordCount),
-    [limits.groupProposalsMax, 1],
+    [limits.roundProposalsMax, 1],
   );
 });
 

@@ -1,6 +1,5 @@
 import {
   DEFAULT_TOPIC,
-  limits,
   offsetOutOfRange,
   ProglogError,
   silentObserver,
@@ -34,9 +33,12 @@ import type {
   TopicTable,
 } from "../log/index.ts";
 import type { PeerMessage, ReadState, ReplicaId } from "../raft/index.ts";
-import { Appends } from "./appends.ts";
-import { abortError, checkOffset } from "./checks.ts";
-import { Consensus } from "./consensus.ts";
+import { Appends } from "./appends/appends.ts";
+import { abortError, checkOffset } from "./appends/checks.ts";
+import { needsUpgrade } from "./appends/topic-rules.ts";
+import { Consensus } from "./consensus/consensus.ts";
+import * as limits from "./limits.ts";
+import { ReadRounds } from "./linearizable-reads.ts";
 import { Members } from "./members.ts";
 import type {
   AppendAllOptions,
@@ -47,11 +49,9 @@ import type {
 } from "./options.ts";
 import { noPeers } from "./ports.ts";
 import type { ReplicaPorts } from "./ports.ts";
-import { ReadRounds } from "./read-rounds.ts";
 import { Repair } from "./repair.ts";
 import { Retention } from "./retention.ts";
 import type { RetentionRule } from "./retention.ts";
-import { needsUpgrade } from "./topic-rules.ts";
 
 /**
  * One replica of a log, with the operations that its server offers: appends, committed reads,
@@ -141,7 +141,11 @@ export class Replica implements AsyncDisposable {
     const { log, replicaId, name = "default" } = options;
     const { catchUpBytesPerSecond = limits.catchUpBytesPerSecond } = options;
     const consensus = await Consensus.open({
-      ...{ ...ports, log, name, replicaId, catchUpBytesPerSecond },
+      ...ports,
+      log,
+      name,
+      replicaId,
+      catchUpBytesPerSecond,
       timing: timingOf(options),
     });
     const replica = new Replica(options, ports, consensus);
@@ -629,7 +633,7 @@ function timingOf({ timing }: ReplicaOptions): ReplicaTiming {
   return { tickMs, heartbeatTicks, electionTimeoutTicks, ...timing };
 }
 
-interface ServerListParts extends Pick<ReplicaOptions, "describe" | "describePeer" | "replicaId"> {
+interface ServerListDeps extends Pick<ReplicaOptions, "describe" | "describePeer" | "replicaId"> {
   readonly consensus: Consensus;
   /** Whether this replica leads and can decide appends. */
   readonly isLeading: boolean;
@@ -641,9 +645,9 @@ interface ServerListParts extends Pick<ReplicaOptions, "describe" | "describePee
  * The servers of the cluster as known to this replica. Only the leader knows the high watermarks of
  * the others, from their acknowledgements.
  */
-function listServers(parts: ServerListParts): ServersInfo {
-  const { consensus, replicaId, describePeer, isLeading, highWatermark } = parts;
-  const own = parts.describe();
+function listServers(deps: ServerListDeps): ServersInfo {
+  const { consensus, replicaId, describePeer, isLeading, highWatermark } = deps;
+  const own = deps.describe();
   const { voters, votersOutgoing, learners, learnersNext } = consensus.configuration;
   const servers = new Map<ReplicaId, ServerInfo>();
   const add = (member: ConfigurationMember, role: ServerInfo["role"]): void => {

@@ -1,8 +1,9 @@
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { emptiedTopics, encodeRemovals } from "../log/index.ts";
 import type { Erasure, LogStart, Partition, Removal } from "../log/index.ts";
-import type { Appends } from "./appends.ts";
+import type { Appends } from "./appends/appends.ts";
+import * as limits from "./limits.ts";
 import type { ReplicaLog } from "./ports.ts";
 
 /** How much of the log is kept; 0 disables a limit. */
@@ -11,7 +12,7 @@ export interface RetentionRule {
   readonly retentionMs: number;
 }
 
-export interface RetentionParts {
+export interface RetentionDeps {
   readonly log: ReplicaLog;
   readonly appends: Appends;
   /** Continues to delete segments that an earlier log start left. */
@@ -32,12 +33,12 @@ export class Retention {
   readonly #observer: Observer;
   #cancel: (() => void) | undefined;
 
-  constructor(parts: RetentionParts) {
-    this.#log = parts.log;
-    this.#appends = parts.appends;
-    this.#trimMore = parts.trimMore;
-    this.#clock = parts.clock;
-    this.#observer = parts.observer;
+  constructor(deps: RetentionDeps) {
+    this.#log = deps.log;
+    this.#appends = deps.appends;
+    this.#trimMore = deps.trimMore;
+    this.#clock = deps.clock;
+    this.#observer = deps.observer;
   }
 
   /** Applies the rule every `retentionIntervalMs`. */

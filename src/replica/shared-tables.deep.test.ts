@@ -1,16 +1,10 @@
 /** The tables that subjects share, with the capacities that docs/concepts.md states. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import {
-  below,
-  encodeBatch,
-  GROUPS_TOPIC,
-  limits,
-  ProglogError,
-  seededRandom,
-} from "../base/index.ts";
-import { ProducerPartitions } from "./producer-partitions.ts";
-import { ProducerTable } from "./producers.ts";
+import { below, encodeBatch, GROUPS_TOPIC, ProglogError, seededRandom } from "../base/index.ts";
+import * as limits from "./limits.ts";
+import { ProducerPartitions } from "./producers/partitions.ts";
+import { ProducerTable } from "./producers/producers.ts";
 import type { Replica } from "./replica.ts";
 import { record } from "./testing/harness.ts";
 import { withSharing } from "./testing/sharing.ts";

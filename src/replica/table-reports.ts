@@ -1,11 +1,12 @@
-import { limits, TableUsage } from "../base/index.ts";
+import { TableUsage } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
+import { topicsUsedRatio } from "./appends/topic-creators.ts";
+import type { TopicCreators } from "./appends/topic-creators.ts";
+import * as limits from "./limits.ts";
 import type { ReplicaLog } from "./ports.ts";
-import type { ProducerTable } from "./producers.ts";
-import { topicsUsedRatio } from "./topic-creators.ts";
-import type { TopicCreators } from "./topic-creators.ts";
+import type { ProducerTable } from "./producers/producers.ts";
 
-export interface TableReportsParts {
+export interface TableReportsDeps {
   readonly log: Pick<ReplicaLog, "topics">;
   readonly producers: ProducerTable;
   readonly creators: TopicCreators;
@@ -14,14 +15,14 @@ export interface TableReportsParts {
 
 /** Reports how full the tables of the log are that all clients share. */
 export class TableReports {
-  readonly #parts: TableReportsParts;
+  readonly #deps: TableReportsDeps;
   readonly #partitions: TableUsage;
   readonly #batches: TableUsage;
   readonly #erasures: TableUsage;
 
-  constructor(parts: TableReportsParts) {
-    const { observer } = parts;
-    this.#parts = parts;
+  constructor(deps: TableReportsDeps) {
+    const { observer } = deps;
+    this.#deps = deps;
     this.#partitions = new TableUsage(observer, "partitions", "Delete topics that are not used.");
     this.#batches = new TableUsage(
       observer,
@@ -37,7 +38,7 @@ export class TableReports {
 
   /** Only the leader knows which batches are recent, and who created topics. */
   report(isLeading: boolean): void {
-    const { log, producers, creators } = this.#parts;
+    const { log, producers, creators } = this.#deps;
     const { batchesUsage } = producers;
     this.#partitions.report(
       isLeading ? topicsUsedRatio(log.topics) : undefined,

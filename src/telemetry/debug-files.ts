@@ -4,8 +4,8 @@ import { join } from "node:path";
 import { ExportResultCode, hrTimeToMicroseconds } from "@opentelemetry/core";
 import type { ExportResult } from "@opentelemetry/core";
 import type { ReadableSpan, SpanExporter } from "@opentelemetry/sdk-trace";
-import { limits } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 /**
  * All metrics and spans of a server in two files of a directory: `metrics-*.log` holds the text of

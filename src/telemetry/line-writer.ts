@@ -1,5 +1,5 @@
 import { EventEmitter } from "node:events";
-import { limits } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 /** The destination of log lines: a Node stream, or a test. */
 export interface LineSink {

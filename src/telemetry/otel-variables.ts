@@ -1,4 +1,5 @@
-import { limits, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 /** The default share of traced calls, for callers without a sampling decision. */
 const SAMPLE_RATIO = 0.01;

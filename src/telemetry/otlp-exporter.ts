@@ -3,8 +3,8 @@ import { ExportResultCode } from "@opentelemetry/core";
 import type { ExportResult } from "@opentelemetry/core";
 import type * as Otlp from "@opentelemetry/exporter-trace-otlp-proto";
 import type { ReadableSpan, SpanExporter } from "@opentelemetry/sdk-trace";
-import { limits } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import { otlpTimeoutMs } from "./otel-variables.ts";
 
 const require = createRequire(import.meta.url);

@@ -1,5 +1,6 @@
-import { limits, printableField, textPrefix } from "../base/index.ts";
+import { printableField, textPrefix } from "../base/index.ts";
 import type { Fields } from "../base/index.ts";
+import * as limits from "./limits.ts";
 
 /** Names of fields that may contain secrets or clients' data. Compared in lower case. */
 const SECRET =

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { hrTime } from "@opentelemetry/core";
 import { emptyResource } from "@opentelemetry/resources";
-import { limits } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import { prometheusText, resourceMetrics } from "./metric-data.ts";
 import { Registry } from "./registry.ts";
 

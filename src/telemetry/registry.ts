@@ -1,8 +1,9 @@
-import { limits, printableLabel } from "../base/index.ts";
+import { printableLabel } from "../base/index.ts";
 import type { Labels } from "../base/index.ts";
 import { definitionOf, DEFINITIONS } from "./catalogue.ts";
 import type { Definition, MetricKind } from "./catalogue.ts";
 import { Distribution } from "./distribution.ts";
+import * as limits from "./limits.ts";
 
 /** The values of one metric for one set of labels. */
 export interface Series {

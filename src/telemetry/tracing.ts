@@ -8,8 +8,8 @@ import {
   TracerProvider,
 } from "@opentelemetry/sdk-trace";
 import type { SpanExporter } from "@opentelemetry/sdk-trace";
-import { limits } from "../base/index.ts";
 import type { CallFacts, CallKind, Fields, Span } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import { plainText } from "./redact.ts";
 
 interface TracingOptions {

@@ -24,24 +24,24 @@
  *
  * Not handled here: certificates and the names in them (`auth`).
  */
-export { formatIp, resolveHost } from "./address.ts";
-export { Keyring } from "./gossip-keyring.ts";
-export { serfCodec } from "./gossip-message.ts";
-export { GossipSocket, type GossipSocketOptions } from "./gossip-socket.ts";
-export { IpcClient, type IpcClientOptions, type IpcMember } from "./ipc-client.ts";
-export { IpcLog } from "./ipc-log.ts";
-export type { IpcAnswer, IpcEvent, IpcKeyReport, IpcMembership } from "./ipc-port.ts";
-export { IpcServer, type IpcServerOptions } from "./ipc-server.ts";
-export * from "./mux.ts";
-export { PeerCalls } from "./peer-calls.ts";
-export type { PeerCallOptions, PeerCallsOptions, PeerHandler, PeerMethod } from "./peer-calls.ts";
-export type { PeerRole, Refused } from "./peer-greeting.ts";
-export { RAFT_ALPN } from "./peer-hello.ts";
-export type { Hello, HelloAnswer, PeerIdentity, Refusal } from "./peer-hello.ts";
-export { dialPlain, PeerLink } from "./peer-link.ts";
-export type { PeerAddress, PeerDial, PeerLinkOptions } from "./peer-link.ts";
-export { PeerLinks } from "./peer-links.ts";
-export { PeerListener, type PeerListenerOptions } from "./peer-listener.ts";
-export type { Call, LogWire, PeerMessage, Reply } from "./peer-message.ts";
-export { sniffPrefix, type Verdict } from "./sniff.ts";
-export { PEER_SERVER_NAME, type TlsListenerOptions } from "./tls-listener.ts";
+export { formatIp, resolveHost } from "./port/address.ts";
+export { Keyring } from "./gossip/keyring.ts";
+export { serfCodec } from "./gossip/message.ts";
+export { GossipSocket, type GossipSocketOptions } from "./gossip/socket.ts";
+export { IpcClient, type IpcClientOptions, type IpcMember } from "./serf-rpc/client.ts";
+export { IpcLog } from "./serf-rpc/log.ts";
+export type { IpcAnswer, IpcEvent, IpcKeyReport, IpcMembership } from "./serf-rpc/port.ts";
+export { IpcServer, type IpcServerOptions } from "./serf-rpc/server.ts";
+export * from "./port/mux.ts";
+export { PeerCalls } from "./peers/calls.ts";
+export type { PeerCallOptions, PeerCallsOptions, PeerHandler, PeerMethod } from "./peers/calls.ts";
+export type { PeerRole, Refused } from "./peers/greeting.ts";
+export { RAFT_ALPN } from "./peers/hello.ts";
+export type { Hello, HelloAnswer, PeerIdentity, Refusal } from "./peers/hello.ts";
+export { dialPlain, PeerLink } from "./peers/link.ts";
+export type { PeerAddress, PeerDial, PeerLinkOptions } from "./peers/link.ts";
+export { PeerLinks } from "./peers/links.ts";
+export { PeerListener, type PeerListenerOptions } from "./peers/listener.ts";
+export type { Call, LogWire, PeerMessage, Reply } from "./peers/message.ts";
+export { sniffPrefix, type Verdict } from "./port/sniff.ts";
+export { PEER_SERVER_NAME, type TlsListenerOptions } from "./port/tls-listener.ts";

@@ -14,12 +14,13 @@ import { join } from "node:path";
 import { createSecureContext } from "node:tls";
 import { Client, credentials as grpc, status } from "@grpc/grpc-js";
 import { startAgent } from "../../src/agent/index.ts";
-import { CLUSTER_METHODS } from "../../src/api/index.ts";
 import type { Agent } from "../../src/agent/index.ts";
+import { CLUSTER_METHODS } from "../../src/api/index.ts";
 import { issueCertificate } from "../../src/auth/index.ts";
 import type { KeyPairPem } from "../../src/auth/index.ts";
-import { ROUTES } from "../../src/server/http-routes.ts";
-import { GrpcServer, Tails } from "../../src/server/index.ts";
+import { GrpcServer } from "../../src/grpc/index.ts";
+import { ROUTES } from "../../src/http/routes.ts";
+import { Tails } from "../../src/service/index.ts";
 import { BOOK_POLICY, CLUSTER, credentials, writeServerFiles } from "../support/credentials.ts";
 import { MemoryCommitLog } from "../support/memory-commit-log.ts";
 
@@ -146,7 +147,11 @@ describe("permissions", () => {
     const client = (name: string): Promise<KeyPairPem> =>
       issueCertificate({ authority, kind: "client", name });
     const foreignPeer = await issueCertificate({
-      ...{ authority, kind: "peer", name: "a", clusterName: "another", hosts: ["localhost"] },
+      authority,
+      kind: "peer",
+      name: "a",
+      clusterName: "another",
+      hosts: ["localhost"],
     });
     const ca = authority.cert;
     const pairs: Readonly<Record<string, KeyPairPem | undefined>> = {

@@ -16,9 +16,10 @@ import {
 } from "../../src/api/index.ts";
 import { issueCertificate } from "../../src/auth/index.ts";
 import type { KeyPairPem } from "../../src/auth/index.ts";
-import { decodeBatch, encodeBatch, limits, ProglogError } from "../../src/base/index.ts";
+import { decodeBatch, encodeBatch, ProglogError } from "../../src/base/index.ts";
 import type { AppendAnswer, ProducerIdentity, ProducerStamp } from "../../src/base/index.ts";
 import { connect } from "../../src/client/index.ts";
+import * as limits from "../../src/replica/limits.ts";
 import { clusterCredentials } from "../support/cluster-credentials.ts";
 import type { ClusterCredentials } from "../support/cluster-credentials.ts";
 import { startCluster } from "../support/cluster.ts";
@@ -74,8 +75,11 @@ class Caller {
     const url = `https://${this.#address}/v1/records`;
     const headers = { "content-type": "application/json" };
     const sent = request(url, {
-      ...{ method: "POST", headers, agent: false },
-      ...{ ...this.#tls, servername: "localhost" },
+      method: "POST",
+      headers,
+      agent: false,
+      ...this.#tls,
+      servername: "localhost",
     });
     sent.end(JSON.stringify({ value: "stranger", producer: { id, epoch, sequence } }));
     const [response] = (await once(sent, "response")) as [IncomingMessage];
@@ -140,9 +144,9 @@ describe("producers of several subjects", () => {
     return new Caller(t, rpcAddress, places().ca, pairs.get(subject) ?? assert.fail());
   };
 
-  for (const door of ["leader", "follower"] as const) {
-    test(`no client can use the producer of another subject, whose records are stored (${door})`, async (t) => {
-      const { leader, [door]: server } = places();
+  for (const role of ["leader", "follower"] as const) {
+    test(`no client can use the producer of another subject, whose records are stored (${role})`, async (t) => {
+      const { leader, [role]: server } = places();
       const alice = callerAt(t, "alice", server);
       const bob = callerAt(t, "bob", server);
       const producer = await alice.create("");
@@ -158,14 +162,14 @@ describe("producers of several subjects", () => {
       assert.deepEqual((await valuesOf(leader)).slice(first), ["a0", "a1"]);
     });
 
-    test(`each subject has its own producer of a name (${door})`, async (t) => {
-      const { [door]: server } = places();
+    test(`each subject has its own producer of a name (${role})`, async (t) => {
+      const { [role]: server } = places();
       const alice = callerAt(t, "alice", server);
-      const old = await alice.create(`orders ${door}`);
-      const bobs = await callerAt(t, "bob", server).create(`orders ${door}`);
+      const old = await alice.create(`orders ${role}`);
+      const bobs = await callerAt(t, "bob", server).create(`orders ${role}`);
       assert.notEqual(bobs.id, old.id);
       await alice.produce("goes on", { ...old, sequence: 0 });
-      const next = await alice.create(`orders ${door}`);
+      const next = await alice.create(`orders ${role}`);
       assert.deepEqual(next, { id: old.id, epoch: old.epoch + 1 });
       const late = alice.produce("late", { ...old, sequence: 1 });
       await assert.rejects(late, { code: "PRODUCER_FENCED", notAppended: true });

@@ -291,7 +291,9 @@ describe("a server with certificates and a policy", () => {
     await assert.rejects(stranger.produce({ value }), { code: "UNAVAILABLE" });
 
     const server = await issueCertificate({
-      ...{ authority: made.otherAuthority, kind: "server", name: "localhost" },
+      authority: made.otherAuthority,
+      kind: "server",
+      name: "localhost",
       hosts: ["127.0.0.1"],
     });
     writeFileSync(files.serverTlsCertFile, server.cert);

@@ -39,7 +39,8 @@ describe("a run is judged", () => {
     const history = goodHistory();
     const values = namesOf(history);
     const holdings = [values, values.slice(0, 9)].map((held, replica) => ({
-      ...{ replica, from: 0 },
+      replica,
+      from: 0,
       values: held,
     }));
     assert.deepEqual(rulesOf(history, { next: 10, lowest: 0, holdings }), ["D1"]);

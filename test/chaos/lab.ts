@@ -132,12 +132,10 @@ export class Lab {
     // The initial servers always start with the same flags, even without data.
     if (at < this.replicas) flags.push("--bootstrap-expect", String(this.replicas));
     const server = new Server({
-      ...{
-        main: this.#main,
-        flags,
-        under: [...host.under, ...this.#withUs],
-        env: clockEnvironment(clockFile),
-      },
+      main: this.#main,
+      flags,
+      under: [...host.under, ...this.#withUs],
+      env: clockEnvironment(clockFile),
       logFile: join(this.#folder, `${name}.log`),
     });
     place.server = server;

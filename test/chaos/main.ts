@@ -83,8 +83,15 @@ async function main(): Promise<number> {
   }
   const { signal } = interrupted;
   const outcome = await run({
-    ...{ minutes: numberOf("minutes"), seed: numberOf("seed"), replicas: numberOf("replicas") },
-    ...{ bug, folder, wires, only: faults?.split(","), progress: print, signal },
+    minutes: numberOf("minutes"),
+    seed: numberOf("seed"),
+    replicas: numberOf("replicas"),
+    bug,
+    folder,
+    wires,
+    only: faults?.split(","),
+    progress: print,
+    signal,
   });
   tellOutcome(outcome);
   if (json !== undefined) writeFileSync(json, `${JSON.stringify(outcome, null, 2)}\n`);

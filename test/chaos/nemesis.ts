@@ -6,7 +6,7 @@ import { MEMBER_FAULTS } from "./faults/members.ts";
 import { NETWORK_FAULTS } from "./faults/network.ts";
 import { PROCESS_FAULTS } from "./faults/process.ts";
 import { LANES, Stage } from "./faults/stage.ts";
-import type { Fault, FaultEvent, Lane, StageParts } from "./faults/stage.ts";
+import type { Fault, FaultEvent, Lane, StageDeps } from "./faults/stage.ts";
 
 /** The time between two faults of a lane. */
 const GAP_MS_MIN = 300;
@@ -19,7 +19,7 @@ const GAP_MS_MAX = 3_000;
 const HEALING_MS_FROM = 15_000;
 const HEALING_MS_TO = 45_000;
 
-export interface NemesisOptions extends Omit<StageParts, "random"> {
+export interface NemesisOptions extends Omit<StageDeps, "random"> {
   readonly seed: number;
   /** Kinds of faults. Default: all that this machine supports. */
   readonly only?: readonly string[] | undefined;

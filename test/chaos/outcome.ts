@@ -70,7 +70,9 @@ export function quantile(values: readonly number[], share: number): number {
 
 export function secondRows(journal: Journal): SecondRow[] {
   return journal.seconds.map(({ acknowledged, refused, unknown, latenciesMs }) => ({
-    ...{ acknowledged, refused, unknown },
+    acknowledged,
+    refused,
+    unknown,
     p50Ms: quantile(latenciesMs, 0.5),
     p99Ms: quantile(latenciesMs, 0.99),
   }));

@@ -15,7 +15,7 @@ function known(name: string, mistake: string): Mistake[] {
 const OWN: readonly Mistake[] = [
   {
     name: "answer-before-commit",
-    file: "src/replica/answers.ts",
+    file: "src/replica/appends/answers.ts",
     find: "  add(proposal: Proposal): void {\n    this.#waiting.push(proposal);",
     replace:
       "  add(proposal: Proposal): void {\n    this.#waiting.push(proposal);\n    setImmediate(() => {\n      if (this.#heldCount === 0) this.commit(Number.MAX_SAFE_INTEGER);\n    });",

@@ -68,7 +68,11 @@ async function storm(lab: Lab, options: RunOptions): Promise<Outcome> {
   const watch = new Watch(lab, () => journal.nowMs);
   const [over, writersOver] = [new AbortController(), new AbortController()];
   const nemesis = new Nemesis({
-    ...{ lab, watch, histories, seed, only: options.only },
+    lab,
+    watch,
+    histories,
+    seed,
+    only: options.only,
     signal: over.signal,
   });
   let drained: ReadonlyMap<History, Drained> = new Map();
@@ -111,7 +115,14 @@ async function storm(lab: Lab, options: RunOptions): Promise<Outcome> {
   options.progress?.(`${Math.round((performance.now() - begun) / 1_000)} s in all`);
   const { bug, replicas } = options;
   return {
-    ...{ seed, minutes, replicas, bug, missing, figures, violations, events },
+    seed,
+    minutes,
+    replicas,
+    bug,
+    missing,
+    figures,
+    violations,
+    events,
     command: commandOf(options),
     wires: lab.wires.kind,
     faultCounts: countsOf(events.map(({ kind }) => kind)),

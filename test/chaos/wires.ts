@@ -29,7 +29,10 @@ export async function makeWires(count: number, kind?: Wires["kind"]): Promise<Wi
   if (kind === "proxies" || !networkNamespaces()) return ProxiedLoopback.open(count);
   const network = new Network(count);
   const hosts = network.hosts.map(({ address, under }) => ({
-    ...{ address, under, rpcPort: RPC_PORT, gossipPort: GOSSIP_PORT },
+    address,
+    under,
+    rpcPort: RPC_PORT,
+    gossipPort: GOSSIP_PORT,
     rpcAddress: `${address}:${RPC_PORT}`,
   }));
   return {

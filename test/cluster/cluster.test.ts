@@ -47,7 +47,11 @@ describe("three servers", { concurrency: true }, () => {
       const byId = (a: { id: string }, b: { id: string }): number => (a.id < b.id ? -1 : 1);
       assert.deepEqual(
         servers.toSorted(byId).map(({ id, rpcAddress, httpAddress, role, isLeader }) => ({
-          ...{ id, rpcAddress, httpAddress, role, isLeader },
+          id,
+          rpcAddress,
+          httpAddress,
+          role,
+          isLeader,
         })),
         cluster.agents.map((each, at) => ({
           id: "abc".charAt(at),

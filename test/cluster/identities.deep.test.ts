@@ -38,7 +38,10 @@ describe("identities", { concurrency: true }, () => {
     const { authority } = secure.made;
     const peers = await createAuthority("servers");
     const peer = await issueCertificate({
-      ...{ authority: peers, kind: "peer", name: "a", clusterName: CLUSTER },
+      authority: peers,
+      kind: "peer",
+      name: "a",
+      clusterName: CLUSTER,
     });
     const settingsFor = () => ({ ...secure.settingsFor(0), ...secure.write("own", peer, peers) });
     const cluster = await startCluster(t, 1, { settingsFor });
@@ -66,7 +69,10 @@ describe("identities", { concurrency: true }, () => {
       const files: Partial<AgentConfig>[] = [];
       for (const [at, name] of ["a", "b", "c"].entries()) {
         const peer = await issueCertificate({
-          ...{ authority, kind: "peer", name, clusterName: CLUSTER },
+          authority,
+          kind: "peer",
+          name,
+          clusterName: CLUSTER,
         });
         files.push({ ...secure.settingsFor(at), ...secure.write(name, peer, authority) });
       }

@@ -38,7 +38,11 @@ test("three servers, and others that conflict with them", async (t) => {
     const failures: ProglogError[] = [];
     const agent: Agent = await startAgent(
       {
-        ...{ rpcPort: 0, bindAddr: "127.0.0.1:0", scrubBytesPerSecond: 0, nodeName, dataDir },
+        rpcPort: 0,
+        bindAddr: "127.0.0.1:0",
+        scrubBytesPerSecond: 0,
+        nodeName,
+        dataDir,
         startJoinAddrs: cluster.agents.map(({ gossipAddress }) => gossipAddress),
         gossipKey: [cluster.gossipKey],
       },

@@ -14,7 +14,7 @@ async function listedAt(address: string, options: Parameters<typeof connect>[1] 
   return servers.map(({ rpcAddress }) => rpcAddress).sort();
 }
 
-test("clients of the outer port get external addresses, and other clients do not", async (t) => {
+test("clients of the external port get external addresses, and other clients do not", async (t) => {
   const cluster = await startCluster(t, 2, {
     settingsFor: (at) => ({ externalPort: "auto", advertiseExternalAddr: outside(at) }),
   });

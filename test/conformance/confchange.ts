@@ -6,8 +6,8 @@ import {
   enterJoint,
   leaveJoint,
   simpleChange,
-} from "../../src/raft/configuration.ts";
-import { Membership } from "../../src/raft/membership.ts";
+} from "../../src/raft/members/configuration.ts";
+import { Membership } from "../../src/raft/members/membership.ts";
 import { NO_MEMBERS } from "../../src/raft/testing/memory-storage.ts";
 import type { Directive } from "./datadriven.ts";
 import { formatConfiguration } from "./format.ts";

@@ -205,9 +205,9 @@ describe("for all values", needsHelm, () => {
   });
 
   test("the external host name or address of a node is in the certificate, with the right type", async () => {
-    const door = "externalAccess.mode=nodePort,externalAccess.nodePort.host=";
+    const nodePort = "externalAccess.mode=nodePort,externalAccess.nodePort.host=";
     const csi = async (host: string) => {
-      const objects = await render({ values: "default", set: [`${door}${host}`] });
+      const objects = await render({ values: "default", set: [`${nodePort}${host}`] });
       const volumes = podOf(setOf(objects)).spec.volumes ?? [];
       return volumes.find(({ name }) => name === "tls")?.csi?.volumeAttributes ?? {};
     };
@@ -217,7 +217,7 @@ describe("for all values", needsHelm, () => {
     const byName = await csi("machines.example.com");
     assert.equal(byName["csi.cert-manager.io/ip-sans"], undefined);
     assert.match(byName["csi.cert-manager.io/dns-names"] ?? "", /,machines\.example\.com$/);
-    const set = [`${door}203.0.113.9,tls.mode=certificates`];
+    const set = [`${nodePort}203.0.113.9,tls.mode=certificates`];
     const [certificate] = all(await render({ values: "default", set }), "Certificate");
     const { ipAddresses } = certificate?.spec as { readonly ipAddresses?: readonly string[] };
     assert.deepEqual(ipAddresses, ["203.0.113.9"]);

@@ -84,7 +84,7 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
     "resources.limits=null",
     /resources\.limits\.memory is missing, .* set a limit, such as 1Gi/,
   ],
-  // The doors for clients outside.
+  // The ports for clients outside.
   [
     "default",
     "externalAccess.mode=loadBalancer",
@@ -111,7 +111,8 @@ describe("the chart rejects", needsHelm, () => {
     const told = await Promise.all(
       REFUSED.map(async ([values, set, said]) => ({
         ...(await template({ values, set: [set] })),
-        ...{ set, said },
+        set,
+        said,
       })),
     );
     for (const { set, said, code, stderr, stdout } of told) {
@@ -231,7 +232,9 @@ async function clusterThatRuns(t: TestContext): Promise<string> {
   const path = "/apis/apps/v1/namespaces/logs/statefulsets";
   const list = { kind: "StatefulSetList", apiVersion: "apps/v1", items: [running] };
   const answers: Readonly<Record<string, unknown>> = {
-    ...{ ...discovery(), [path]: list, [`${path}/proglog`]: running },
+    ...discovery(),
+    [path]: list,
+    [`${path}/proglog`]: running,
   };
   const server = createServer((request, response) => {
     const { pathname } = new URL(request.url ?? "/", "http://localhost");
@@ -245,7 +248,9 @@ async function clusterThatRuns(t: TestContext): Promise<string> {
   const { port } = server.address() as AddressInfo;
   const file = join(makeFolder(t), "kubeconfig");
   const config = {
-    ...{ apiVersion: "v1", kind: "Config", "current-context": "here" },
+    apiVersion: "v1",
+    kind: "Config",
+    "current-context": "here",
     clusters: [{ name: "here", cluster: { server: `http://127.0.0.1:${port}` } }],
     contexts: [{ name: "here", context: { cluster: "here", user: "here" } }],
     users: [{ name: "here", user: {} }],

@@ -271,7 +271,8 @@ describe("a connection with SASL", () => {
   const commitTo = (...topics: readonly string[]): object => ({
     groupId: "g",
     topics: topics.map((name) => ({
-      ...{ name, partitions: [{ partitionIndex: 0, committedOffset: 1, committedMetadata: "" }] },
+      name,
+      partitions: [{ partitionIndex: 0, committedOffset: 1, committedMetadata: "" }],
     })),
   });
 

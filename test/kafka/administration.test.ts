@@ -47,7 +47,8 @@ describe("topics of Kafka's tools", () => {
 
   const alter = async (name: string, settings: Record<string, string | null>): Promise<number> => {
     const configs = Object.entries(settings).map(([key, value]) => ({
-      ...{ name: key, value },
+      name: key,
+      value,
       configOperation: value === null ? DELETE : SET,
     }));
     const resources = [{ resourceType: TOPIC, resourceName: name, configs }];

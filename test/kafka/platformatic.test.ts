@@ -21,8 +21,11 @@ test("@platformatic/kafka produces, and a group goes on where it has stopped", a
     const deserializers = stringDeserializers;
     const consumer = new Consumer({ ...common, groupId: "readers", deserializers });
     const stream = await consumer.consume({
-      ...{ topics: ["orders"], mode: "committed", fallbackMode: "earliest" },
-      ...{ autocommit: false, maxWaitTime: 100 },
+      topics: ["orders"],
+      mode: "committed",
+      fallbackMode: "earliest",
+      autocommit: false,
+      maxWaitTime: 100,
     });
     const values: string[] = [];
     for await (const message of stream) {

@@ -6,7 +6,8 @@ import type { Socket } from "node:net";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { encodeBatch, limits } from "../../src/base/index.ts";
+import { encodeBatch } from "../../src/base/index.ts";
+import * as limits from "../../src/kafka/limits.ts";
 import {
   CREATE_TOPICS,
   FETCH,

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { below, chance, encodeBatch, ProglogError, stampBatch } from "../../src/base/index.ts";
 import { encodeLogStart, ENTRY_TYPE } from "../../src/log/index.ts";
 import type { LogStart } from "../../src/log/index.ts";
-import { LogState } from "../../src/log/log-state.ts";
+import { LogState } from "../../src/log/topics/log-state.ts";
 import { Machine, turn } from "./model-machine.ts";
 import type { Happened } from "./model-machine.ts";
 import {
@@ -219,8 +219,12 @@ class Program {
     machine.replacement = replacement;
     machine.hardStates = [log.hardState, { ...log.hardState, configurationIndex }];
     await log.reset({
-      ...{ configuration, configurationIndex, featureLevel },
-      ...{ ...beginning, commitIndex: 0, state: stored.encode() },
+      configuration,
+      configurationIndex,
+      featureLevel,
+      ...beginning,
+      commitIndex: 0,
+      state: stored.encode(),
     });
     machine.become(replacement);
     machine.commitIndex = 0;

@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
+import { FaultDisk } from "../../sim/disk/index.ts";
 import {
   encodeBatch,
   ProglogError,
@@ -11,20 +12,20 @@ import {
   systemClock,
 } from "../../src/base/index.ts";
 import type { EntryType } from "../../src/base/index.ts";
+import { openLog } from "../../src/embedded/index.ts";
+import type { EmbeddedLog } from "../../src/embedded/index.ts";
+import { EmbeddedRetention } from "../../src/embedded/retention.ts";
+import { EmbeddedWriter } from "../../src/embedded/writer.ts";
 import {
   encodeParts,
   encodeRemovals,
   encodeTopicChange,
   ENTRY_TYPE,
   offsetsOf,
-  openLog,
 } from "../../src/log/index.ts";
-import type { EmbeddedLog, Log, Partition, SideState } from "../../src/log/index.ts";
-import { EmbeddedRetention } from "../../src/log/embedded-retention.ts";
-import { EmbeddedWriter } from "../../src/log/embedded-writer.ts";
-import { LogState } from "../../src/log/log-state.ts";
-import { Segment } from "../../src/log/segment.ts";
-import { FaultDisk } from "../../sim/disk/index.ts";
+import type { Log, Partition, SideState } from "../../src/log/index.ts";
+import { Segment } from "../../src/log/segment/segment.ts";
+import { LogState } from "../../src/log/topics/log-state.ts";
 import { DIRECTORY, openOn, prepare } from "./workload.ts";
 
 function put(log: Log, type: EntryType, payload: Uint8Array): void {

@@ -17,7 +17,7 @@ const NAMES: Readonly<Record<string, string>> = {
     decodeLogStart decodeRemovals decodeSide decodeTopicChange durableRecords emptiedTopics
     encodeLogStart encodeParts encodeRemovals encodeSide encodeTopicChange eraseRecords logWire
     newClusterId nextAppendedAt offsetsOf openDataDirectory openLog overlayDisk partsOf planChange
-    realDisk syncDirectory syncDirectorySync topicsIn tryErasure`,
+    realDisk syncDirectory syncDirectorySync topicsIn`,
   "./agent": `IpcClient SETTINGS completeConfig keyOf letHeapGrow loadConfig openDataLog
     parseAddress recoverDataLog startAgent startReplica`,
   "./browser": "HttpLog ProglogError connect textOf",

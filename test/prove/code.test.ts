@@ -21,8 +21,8 @@ test("a proof in one process is of what it imports, over any number of steps", (
   for (const path of [
     STORMS,
     "src/raft/core.ts",
-    "src/replica/consensus.ts",
-    "src/log/segment.ts",
+    "src/replica/consensus/consensus.ts",
+    "src/log/segment/segment.ts",
   ]) {
     assert(imported.includes(path), path);
   }
@@ -32,14 +32,14 @@ test("a proof in one process is of what it imports, over any number of steps", (
 
 test("a change of what it runs makes its figures old, and no other change does", () => {
   const before = nameCode(STORMS, true, sources);
-  assert.equal(nameCode(STORMS, true, withChange("src/server/index.ts")), before);
-  assert.notEqual(nameCode(STORMS, true, withChange("src/log/segment.ts")), before);
+  assert.equal(nameCode(STORMS, true, withChange("src/service/index.ts")), before);
+  assert.notEqual(nameCode(STORMS, true, withChange("src/log/segment/segment.ts")), before);
   assert.notEqual(nameCode(STORMS, true, withChange(STORMS)), before);
 });
 
 test("a proof that starts servers is of all that is shipped, and of no test", () => {
   const before = nameCode(STORMS, false, sources);
-  assert.notEqual(nameCode(STORMS, false, withChange("src/server/index.ts")), before);
+  assert.notEqual(nameCode(STORMS, false, withChange("src/service/index.ts")), before);
   const shipped = new Set(shippedSources(sources));
   const unit = [...sources.keys()].find((path) => /^src\/log\/.*\.test\.ts$/.test(path)) ?? "";
   assert(!shipped.has(unit));
@@ -50,7 +50,9 @@ test("parts add up while the code is the same, and are none of other code", (t) 
   const folder = mkdtempSync(join(tmpdir(), "proglog-test-"));
   t.after(() => rmSync(folder, { recursive: true, force: true }));
   new Results(folder, "aaaa").add("a proof, blind", "code-1", {
-    ...{ part: 7, figures: { kills: 3 }, seconds: 1.5 },
+    part: 7,
+    figures: { kills: 3 },
+    seconds: 1.5,
   });
   const later = new Results(folder, "bbbb");
   later.add("a proof, blind", "code-1", { part: 2, figures: { kills: 4 }, seconds: 0.4 });

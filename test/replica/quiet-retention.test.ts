@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ReplicaLab } from "../../sim/scenarios/replica-lab.ts";
+import { ReplicaLab } from "../../sim/scenarios/replica/replica-lab.ts";
 
 const RETENTION_MS = 60_000;
 

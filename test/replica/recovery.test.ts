@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits, NO_MEMBERS } from "../../src/base/index.ts";
+import { NO_MEMBERS } from "../../src/base/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
 import { FENCE_BYTES } from "../../src/log/index.ts";
+import * as limits from "../../src/replica/limits.ts";
 import { Cluster, DIRECTORY } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
 

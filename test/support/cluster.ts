@@ -65,12 +65,13 @@ export class TestCluster {
     const seeds = agents.filter((_, other) => other !== at).map((agent) => agent.gossipAddress);
     const agent = await startAgent(
       {
-        ...{ rpcPort: 0, httpPort: "auto", bindAddr: "127.0.0.1:0", nodeName },
-        ...{
-          dataDir: join(folder, nodeName),
-          scrubBytesPerSecond: 0,
-          gossipKey: [this.gossipKey],
-        },
+        rpcPort: 0,
+        httpPort: "auto",
+        bindAddr: "127.0.0.1:0",
+        nodeName,
+        dataDir: join(folder, nodeName),
+        scrubBytesPerSecond: 0,
+        gossipKey: [this.gossipKey],
         ...(seeds.length > 0 ? { startJoinAddrs: seeds } : { bootstrap: true }),
         ...shared,
         ...settingsFor?.(at),

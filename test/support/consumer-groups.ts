@@ -17,7 +17,9 @@ export async function commitOffsets(
 ): Promise<void> {
   using client = await KafkaClient.open(address, ca);
   const partitions = offsets.committed.map((committedOffset, partitionIndex) => ({
-    ...{ partitionIndex, committedOffset, committedMetadata: null },
+    partitionIndex,
+    committedOffset,
+    committedMetadata: null,
   }));
   const topics = [{ name: offsets.topic, partitions }];
   const answer = await client.ask(OFFSET_COMMIT, 2, { groupId, topics });

@@ -66,7 +66,11 @@ async function makeCredentials(): Promise<Credentials> {
     notYetValid: await client("root", { notBefore: ago(-10) }),
     serverOnly: await issueCertificate({ authority, kind: "server", name: "root" }),
     peer: await issueCertificate({
-      ...{ authority, kind: "peer", name: "a", clusterName: CLUSTER, hosts: HOSTS },
+      authority,
+      kind: "peer",
+      name: "a",
+      clusterName: CLUSTER,
+      hosts: HOSTS,
     }),
   };
 }

@@ -23,8 +23,10 @@ import type {
   ProduceRequest,
 } from "../../src/api/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
-import { GrpcServer, Tails } from "../../src/server/index.ts";
-import type { CommitLog, GrpcServerOptions } from "../../src/server/index.ts";
+import { GrpcServer } from "../../src/grpc/index.ts";
+import type { GrpcServerOptions } from "../../src/grpc/index.ts";
+import { Tails } from "../../src/service/index.ts";
+import type { CommitLog } from "../../src/service/index.ts";
 import { startTelemetry } from "../../src/telemetry/index.ts";
 import type { Telemetry } from "../../src/telemetry/index.ts";
 import { MemoryCommitLog } from "./memory-commit-log.ts";
@@ -40,7 +42,11 @@ export function produceRequest(value: string, rest: Partial<ProduceRequest> = {}
 
 export function consumeRequest(offset: number, rest: Partial<ConsumeRequest> = {}): Buffer {
   return encodeConsumeRequest({
-    ...{ log: "", linearizable: false, maxRecords: 0, maxBytes: 0, ...rest },
+    log: "",
+    linearizable: false,
+    maxRecords: 0,
+    maxBytes: 0,
+    ...rest,
     offset,
     minOffset: rest.minOffset === undefined ? undefined : Number(rest.minOffset),
   });

@@ -1,4 +1,3 @@
-import { inflateBounded } from "../../src/compression/index.ts";
 import {
   batchEndOffset,
   BatchBuilder,
@@ -15,7 +14,8 @@ import type {
   RecordInput,
   ServersInfo,
 } from "../../src/base/index.ts";
-import type { CommitLog } from "../../src/server/commit-log.ts";
+import { inflateBounded } from "../../src/compression/index.ts";
+import type { CommitLog } from "../../src/service/commit-log.ts";
 
 export interface MemoryCommitLogOptions {
   /** False: entries are committed only by `commit()`. */

@@ -1,12 +1,13 @@
 import { randomBytes } from "node:crypto";
 import type { Command } from "commander";
-import { limits, ProglogError } from "../../base/index.ts";
+import { ProglogError } from "../../base/index.ts";
 import type { Client } from "../../client/index.ts";
 import { addClientOptions, addressOf, connectTo, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
+import * as limits from "../limits.ts";
+import { table } from "../output/table.ts";
+import type { Progress } from "../output/terminal.ts";
 import type { Context, Run } from "../run.ts";
-import { table } from "../table.ts";
-import type { Progress } from "../terminal.ts";
 
 interface BenchOptions extends ClientOptions {
   readonly records: number;

@@ -4,10 +4,10 @@ import type { Command } from "commander";
 import { Option } from "commander";
 import type { CertificateKind } from "../../auth/index.ts";
 import { ProglogError } from "../../base/index.ts";
-import { initAuthority, issueFromFiles } from "../certificate-files.ts";
+import { initAuthority, issueFromFiles } from "../certificates/files.ts";
 import { wholeNumber } from "../client-options.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
-import { pathVariable, typedPath } from "../typed.ts";
+import { pathVariable, typedPath } from "../user-input.ts";
 
 interface CertsOptions extends CommonOptions {
   readonly dir?: string;

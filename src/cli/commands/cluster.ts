@@ -2,14 +2,14 @@ import type { Command } from "commander";
 import { DEFAULT_TOPIC } from "../../base/index.ts";
 import type { ClusterClient, ClusterMember, ClusterStatus } from "../../client/index.ts";
 import { addTopicOptions, partitionAlone, wholeNumber } from "../client-options.ts";
-import { recover } from "../cluster-recover.ts";
-import type { RecoverOptions } from "../cluster-recover.ts";
+import { recover } from "../offline/cluster-recover.ts";
+import type { RecoverOptions } from "../offline/cluster-recover.ts";
 import { addOperatorCommand, clientOf, setting } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
-import { offsetsInWords } from "../offsets.ts";
+import { offsetsInWords } from "../output/offsets.ts";
+import { table } from "../output/table.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
-import { table } from "../table.ts";
-import { typedPath } from "../typed.ts";
+import { typedPath } from "../user-input.ts";
 
 const HEADINGS = ["name", "replica id", "rpc address", "role", "leads", "index", "silent ms"];
 

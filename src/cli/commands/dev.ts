@@ -6,10 +6,10 @@ import type { Command } from "commander";
 import { loadConfig } from "../../agent/index.ts";
 import { ProglogError } from "../../base/index.ts";
 import { addAgentOptions, settingFlags } from "../agent-options.ts";
-import { makeDevSecurity } from "../dev-security.ts";
+import { makeDevSecurity } from "../certificates/dev-security.ts";
 import type { CommonOptions, Run } from "../run.ts";
-import { serve } from "../serve.ts";
 import { devName, serveCluster } from "../serve-cluster.ts";
+import { serve } from "../serve.ts";
 
 interface DevOptions extends CommonOptions {
   readonly configFile?: string;

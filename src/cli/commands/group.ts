@@ -3,11 +3,11 @@ import type { Command } from "commander";
 import { printable } from "../../base/index.ts";
 import type { ClusterClient, GroupDetails, GroupSummary, Position } from "../../client/index.ts";
 import { position, POSITIONS, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
-import { counted } from "../counted.ts";
 import { addOperatorCommand, clientOf } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
+import { counted } from "../output/counted.ts";
+import { table } from "../output/table.ts";
 import type { Context, Run } from "../run.ts";
-import { table } from "../table.ts";
 
 const GROUP_HEADINGS = ["group", "state", "members", "lag", "bytes", "owner"];
 const MEMBER_HEADINGS = ["member", "client id", "host"];

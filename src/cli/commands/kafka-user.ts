@@ -4,7 +4,8 @@ import { Writable } from "node:stream";
 import type { Readable } from "node:stream";
 import type { Command } from "commander";
 import { userLine } from "../../auth/index.ts";
-import { limits, ProglogError } from "../../base/index.ts";
+import { ProglogError } from "../../base/index.ts";
+import * as limits from "../limits.ts";
 import { readTextLines } from "../lines.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
 

@@ -8,13 +8,13 @@ import {
   timeoutOption,
   wholeNumber,
 } from "../client-options.ts";
-import { dump } from "../log-dump.ts";
-import type { DumpOptions } from "../log-dump.ts";
-import { exportLog } from "../log-export.ts";
-import type { ExportOptions } from "../log-export.ts";
-import { importLog } from "../log-import.ts";
-import type { ImportOptions } from "../log-import.ts";
-import { verify } from "../log-verify.ts";
+import { dump } from "../offline/log-dump.ts";
+import type { DumpOptions } from "../offline/log-dump.ts";
+import { exportLog } from "../offline/log-export.ts";
+import type { ExportOptions } from "../offline/log-export.ts";
+import { importLog } from "../offline/log-import.ts";
+import type { ImportOptions } from "../offline/log-import.ts";
+import { verify } from "../offline/log-verify.ts";
 import type { CommonOptions, Run } from "../run.ts";
 import { addTlsOptions } from "../tls-options.ts";
 

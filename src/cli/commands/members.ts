@@ -1,11 +1,12 @@
 import type { Command } from "commander";
 import { IpcClient, parseAddress } from "../../agent/index.ts";
 import type { IpcMember } from "../../agent/index.ts";
-import { asMeant, formatAddress, limits, ProglogError } from "../../base/index.ts";
+import { asMeant, formatAddress, ProglogError } from "../../base/index.ts";
 import { timeoutOption } from "../client-options.ts";
+import * as limits from "../limits.ts";
+import { table } from "../output/table.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
-import { table } from "../table.ts";
-import { variable } from "../typed.ts";
+import { variable } from "../user-input.ts";
 
 interface MembersOptions extends CommonOptions {
   readonly serfRpcAddr?: string;

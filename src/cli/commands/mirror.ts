@@ -11,12 +11,12 @@ import {
   wholeNumber,
 } from "../client-options.ts";
 import type { ConnectionOptions, TopicChoice } from "../client-options.ts";
-import { counted } from "../counted.ts";
-import { offsetsInWords } from "../offsets.ts";
 import { oversizedBatch, toAppend } from "../copied-record.ts";
-import { addTlsOptions } from "../tls-options.ts";
+import { counted } from "../output/counted.ts";
+import { offsetsInWords } from "../output/offsets.ts";
+import type { Progress } from "../output/terminal.ts";
 import type { Context, Run } from "../run.ts";
-import type { Progress } from "../terminal.ts";
+import { addTlsOptions } from "../tls-options.ts";
 
 interface MirrorOptions extends ConnectionOptions, TopicChoice {
   readonly from: string;

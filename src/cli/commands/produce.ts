@@ -3,7 +3,7 @@ import { addAbortSignal } from "node:stream";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { decodeBase64, readRecordLine } from "../../api/index.ts";
-import { limits, ProglogError } from "../../base/index.ts";
+import { ProglogError } from "../../base/index.ts";
 import type { Ack, RecordHeader, RecordInput } from "../../client/index.ts";
 import {
   addClientOptions,
@@ -13,10 +13,11 @@ import {
   topicOf,
 } from "../client-options.ts";
 import type { ClientOptions, TopicChoice } from "../client-options.ts";
-import { counted } from "../counted.ts";
+import * as limits from "../limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";
+import { counted } from "../output/counted.ts";
+import { quoted } from "../output/terminal.ts";
 import type { Context, Run } from "../run.ts";
-import { quoted } from "../terminal.ts";
 
 type Format = "lines" | "ndjson" | "base64";
 

@@ -2,8 +2,8 @@ import type { Command } from "commander";
 import type { ServerListing } from "../../client/index.ts";
 import { addClientOptions, addressOf, connectTo } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
+import { table } from "../output/table.ts";
 import type { Run } from "../run.ts";
-import { table } from "../table.ts";
 
 const HEADINGS = ["id", "rpc address", "http address", "role", "leads", "next offset", "fsync"];
 

@@ -1,12 +1,13 @@
 import { randomUUID } from "node:crypto";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Command } from "commander";
-import { limits, ProglogError } from "../../base/index.ts";
+import { ProglogError } from "../../base/index.ts";
 import type { Client, ServerListing } from "../../client/index.ts";
 import { addClientOptions, addressOf, connectTo, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
+import * as limits from "../limits.ts";
+import { table } from "../output/table.ts";
 import type { Context, Run } from "../run.ts";
-import { table } from "../table.ts";
 
 interface SmokeOptions extends ClientOptions {
   readonly servers?: number;

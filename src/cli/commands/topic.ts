@@ -3,11 +3,11 @@ import type { Command } from "commander";
 import { GROUPS_TOPIC, ProglogError, retentionOf } from "../../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../../client/index.ts";
 import { addressOf, connectTo, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
-import { counted } from "../counted.ts";
 import { addOperatorCommand, clientOf, setting } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
+import { counted } from "../output/counted.ts";
+import { table } from "../output/table.ts";
 import type { Context, Run } from "../run.ts";
-import { table } from "../table.ts";
 
 const NOTHING_TO_SET =
   "there is nothing to change: give --partitions, --retention, --retention-bytes or --set";

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 
 import fc from "fast-check";
 
-import { limits } from "../../base/index.ts";
+import * as limits from "../../transport/limits.ts";
 import type { Alive, CountName, PacketMessage, PushPull, SerfMessage } from "../index.ts";
 import { addressOf, alive, dead, Lone, pushPull, row, suspect } from "../testing/lone.ts";
 

@@ -87,8 +87,13 @@ export class Lab {
 
   sync(memberId: string, generationId: number, asked: Asked<"sync"> = {}): number {
     const event: Omit<SyncEvent, "request"> = {
-      ...{ kind: "sync", memberId, generationId, instanceId: null },
-      ...{ protocolType: null, protocolName: null, assignments: [] },
+      kind: "sync",
+      memberId,
+      generationId,
+      instanceId: null,
+      protocolType: null,
+      protocolName: null,
+      assignments: [],
       ...asked,
     };
     return this.send(event, asked.group);

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { below, seededRandom } from "../../base/index.ts";
+import { NO_TOPIC_ID } from "../../service/index.ts";
 import type { Api } from "../api.ts";
 import { randomMessage } from "../testing/random-message.ts";
-import { NO_TOPIC_ID } from "../../server/index.ts";
 import { WireReader, WireWriter } from "../wire.ts";
 import {
   API_VERSIONS,

@@ -2,10 +2,10 @@
  * The memory of answers that can be much larger than their requests: their objects and their encoded
  * bytes. It is leased before the answer is built. Permissions are not checked, so the size can be too high.
  */
-import { limits } from "../../base/index.ts";
-import { NO_TOPIC_ID } from "../../server/index.ts";
+import { NO_TOPIC_ID } from "../../service/index.ts";
 import type { RequestOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
+import * as limits from "../limits.ts";
 import type {
   CREATE_TOPICS,
   DELETE_TOPICS,

@@ -44,7 +44,10 @@ export async function describeConfigs(
     const { resourceType, resourceName, configurationKeys } = each;
     const resource = { resourceType, resourceName };
     const refuse = (errorCode: number, errorMessage: string): Result => ({
-      ...{ ...resource, errorCode, errorMessage, configs: [] },
+      ...resource,
+      errorCode,
+      errorMessage,
+      configs: [],
     });
     const keys = new Set(configurationKeys);
     const answer = (configs: readonly Config[]): Result => {

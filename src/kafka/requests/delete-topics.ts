@@ -1,5 +1,5 @@
 import { isTopicName, ProglogError, unknownTopic } from "../../base/index.ts";
-import { NO_TOPIC_ID } from "../../server/index.ts";
+import { NO_TOPIC_ID } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";

@@ -1,13 +1,14 @@
 /** Requests with as many elements as a client may send, on a log that counts what it is asked for. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { limits, silentObserver } from "../../base/index.ts";
-import type { KafkaApiName } from "../../server/index.ts";
-import { Meter } from "../../server/meter.ts";
+import { silentObserver } from "../../base/index.ts";
+import type { KafkaApiName } from "../../service/index.ts";
+import { Meter } from "../../service/memory/meter.ts";
 import type { Api, ApiTable } from "../api.ts";
 import { KafkaCall } from "../call.ts";
 import type { KafkaServices } from "../call.ts";
 import type { Decoded } from "../fields.ts";
+import * as limits from "../limits.ts";
 import {
   ALTER_CONFIGS,
   CREATE_PARTITIONS,
@@ -97,9 +98,13 @@ async function ask<T extends ApiTable>(
   const refusalToRead = () => Promise.resolve(undefined);
   const coordinator = { table, handle, describe: describeGroup, refusalToRead };
   const services = {
-    ...{ log, name: "a", addressOf: () => ({ host: "a", port: 1 }), coordinator },
+    log,
+    name: "a",
+    addressOf: () => ({ host: "a", port: 1 }),
+    coordinator,
     newTopics: { partitions: 1, settings: {} },
-    ...{ createsTopics: false, observer: silentObserver },
+    createsTopics: false,
+    observer: silentObserver,
   } as unknown as KafkaServices;
   const meter = new Meter();
   const call = new KafkaCall(services, {} as never, {
@@ -107,8 +112,12 @@ async function ask<T extends ApiTable>(
       new Room(meter),
       meter.open((reason) => assert.fail(reason)),
     ),
-    ...{ api: api.name as KafkaApiName, version, clientId: "", clientHost: "" },
-    ...{ connection: {} as KafkaCall["connection"], ending: new AbortController().signal },
+    api: api.name as KafkaApiName,
+    version,
+    clientId: "",
+    clientHost: "",
+    connection: {} as KafkaCall["connection"],
+    ending: new AbortController().signal,
   });
   const sent = new WireWriter();
   api.encodeRequest(sent, request as never, version);

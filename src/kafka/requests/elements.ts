@@ -1,7 +1,7 @@
 /** What requests about many topics, partitions or groups share. */
-import { limits } from "../../base/index.ts";
-import type { TopicState } from "../../server/index.ts";
+import type { TopicState } from "../../service/index.ts";
 import type { KafkaCall } from "../call.ts";
+import * as limits from "../limits.ts";
 import { ownTurn } from "../turns.ts";
 
 /**

@@ -1,9 +1,10 @@
-import { batchEndOffset, limits, ProglogError } from "../../base/index.ts";
-import type { CommitLog, CallAccess } from "../../server/index.ts";
+import { batchEndOffset, ProglogError } from "../../base/index.ts";
+import type { CommitLog, CallAccess } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
+import * as limits from "../limits.ts";
 import type { FETCH } from "../messages/index.ts";
 import type { RequestRoom } from "../room.ts";
 import { ownTurn } from "../turns.ts";

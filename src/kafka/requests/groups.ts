@@ -62,8 +62,11 @@ interface Found {
 
 function coordinatorOf(keyType: number, call: KafkaCall): Found {
   const refuse = (errorCode: number, errorMessage: string): Found => ({
-    ...{ errorCode, errorMessage },
-    ...{ nodeId: -1, host: "", port: -1 },
+    errorCode,
+    errorMessage,
+    nodeId: -1,
+    host: "",
+    port: -1,
   });
   if (keyType === TRANSACTION) {
     return refuse(KAFKA_ERROR.transactionalIdDenied, "transactions are not supported");
@@ -88,8 +91,13 @@ export async function joinGroup(
   return call.coordinator.handle<"join">(
     groupId,
     {
-      ...{ kind: "join", version: call.version, uuid: randomUUID() },
-      ...{ clientId: call.clientId, clientHost: call.clientHost, instanceId, ...rest },
+      kind: "join",
+      version: call.version,
+      uuid: randomUUID(),
+      clientId: call.clientId,
+      clientHost: call.clientHost,
+      instanceId,
+      ...rest,
       protocols: protocols.map(({ name, metadata }) => ({ name, metadata: copyOf(metadata) })),
     },
     call.client,
@@ -109,7 +117,9 @@ export async function syncGroup(
   return call.coordinator.handle<"sync">(
     groupId,
     {
-      ...{ kind: "sync", instanceId, ...rest },
+      kind: "sync",
+      instanceId,
+      ...rest,
       assignments: assignments.map(({ memberId, assignment }) => ({
         memberId,
         assignment: copyOf(assignment),
@@ -162,8 +172,11 @@ export async function offsetCommit(
   const { errorCodes } = await call.coordinator.handle<"commit">(
     groupId,
     {
-      ...{ kind: "commit", version: call.version, memberId, instanceId: groupInstanceId },
-      ...{ generationId: generationIdOrMemberEpoch },
+      kind: "commit",
+      version: call.version,
+      memberId,
+      instanceId: groupInstanceId,
+      generationId: generationIdOrMemberEpoch,
       offsets: placed.flatMap(({ partitions }) => partitions),
     },
     call.client,

@@ -1,8 +1,8 @@
 /** The requests that this server answers, one file for each family of them. */
-import { limits } from "../../base/index.ts";
-import type { KafkaApiName } from "../../server/index.ts";
+import type { KafkaApiName } from "../../service/index.ts";
 import type { Api, ApiTable, RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
+import * as limits from "../limits.ts";
 import {
   ALTER_CONFIGS,
   API_VERSIONS,
@@ -47,8 +47,8 @@ import * as groups from "./groups.ts";
 import { metadata } from "./metadata.ts";
 import { listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
 import { initProducerId, produce } from "./produce.ts";
-import * as topics from "./topics.ts";
 import { saslAuthenticate, saslHandshake } from "./sasl.ts";
+import * as topics from "./topics.ts";
 import { identityError } from "./versions.ts";
 
 /** Writes the response, in steps between which other work can run. */

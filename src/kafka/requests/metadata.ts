@@ -1,5 +1,5 @@
 import { DEFAULT_TOPIC, GROUPS_TOPIC, isTopicName } from "../../base/index.ts";
-import { NO_TOPIC_ID } from "../../server/index.ts";
+import { NO_TOPIC_ID } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import type { Brokers } from "../brokers.ts";
@@ -85,7 +85,10 @@ function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): P
   const access = call.access();
   return answerEach(names, (name) => {
     const refuse = (errorCode: number): Topic => ({
-      ...{ errorCode, name, topicId: NO_TOPIC_ID, partitions: [] },
+      errorCode,
+      name,
+      topicId: NO_TOPIC_ID,
+      partitions: [],
     });
     if (!isTopicName(name)) return refuse(KAFKA_ERROR.invalidTopic);
     if (access !== undefined && !isAllowed(access, name)) return refuse(KAFKA_ERROR.topicDenied);
@@ -98,7 +101,8 @@ function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): P
 async function allTopics(call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
   const access = call.access();
   const all = [...call.log.topics()].map(({ name, partitions }) => ({
-    ...{ name, count: partitions.length },
+    name,
+    count: partitions.length,
   }));
   // Programs delete all topics that they get, and these two cannot be deleted by Kafka's clients.
   const topics = all.filter(({ name }) => name !== GROUPS_TOPIC);

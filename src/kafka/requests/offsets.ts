@@ -1,6 +1,6 @@
 import { ProglogError } from "../../base/index.ts";
-import { firstAtTime, newestRecord, SEARCH_MEMORY_BYTES } from "../../server/index.ts";
-import type { CommitLog, TimedOffset } from "../../server/index.ts";
+import { firstAtTime, newestRecord, SEARCH_MEMORY_BYTES } from "../../service/index.ts";
+import type { CommitLog, TimedOffset } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";

@@ -3,8 +3,8 @@
  * is allowed if the request that stands for it is.
  */
 import { DEFAULT_TOPIC } from "../../base/index.ts";
-import { permissionOfKafka } from "../../server/index.ts";
-import type { CallAccess, KafkaApiName } from "../../server/index.ts";
+import { permissionOfKafka } from "../../service/index.ts";
+import type { CallAccess, KafkaApiName } from "../../service/index.ts";
 import type { KafkaCall } from "../call.ts";
 
 /** The positions of the bits. */

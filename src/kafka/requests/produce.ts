@@ -8,15 +8,15 @@ import {
   checkBatchChecksum,
   GROUPS_TOPIC,
   hasAppendTimes,
-  limits,
   ProglogError,
   readBatchHeader,
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
-import type { CommitLog, CallAccess } from "../../server/index.ts";
+import type { CommitLog, CallAccess } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
+import * as limits from "../limits.ts";
 import type { INIT_PRODUCER_ID, PRODUCE } from "../messages/index.ts";
 
 type Topics = ResponseOf<typeof PRODUCE>["responses"];

@@ -1,6 +1,6 @@
 /** A separate process for tests: opens a data directory and prints the result. */
 import { ProglogError } from "../../base/index.ts";
-import { openDataDirectory } from "../data-directory.ts";
+import { openDataDirectory } from "../directory/data-directory.ts";
 
 try {
   await (await openDataDirectory(process.argv[2] ?? "")).close();

@@ -1,5 +1,5 @@
 import { openSync } from "node:fs";
-import { openLog } from "../index.ts";
+import { openLog } from "../../embedded/index.ts";
 
 /**
  * Uses up all descriptors of its process, then appends to many segments of a log and reads them.

@@ -1,5 +1,5 @@
 /** A separate process for tests: locks a directory, reports the result, and keeps running. */
-import { lockDirectory } from "../lock.ts";
+import { lockDirectory } from "../directory/lock.ts";
 
 const directory = process.argv[2] ?? "";
 try {

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 
-import { limits } from "../../base/index.ts";
 import type { Message } from "../index.ts";
+import * as limits from "../limits.ts";
 import { Cluster } from "../testing/cluster.ts";
 
 function read(cluster: Cluster, id: number): number {

@@ -1,6 +1,6 @@
 import { assert, type Configuration } from "../../base/index.ts";
 import type { Entry, HardState, InitialState, Snapshot, Storage } from "../index.ts";
-import { limitBytes } from "../raft-log.ts";
+import { limitBytes } from "../log/raft-log.ts";
 
 export const NO_MEMBERS: Configuration = {
   voters: [],

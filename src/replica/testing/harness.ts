@@ -5,7 +5,7 @@ import type { AppendAnswer, Clock, ErrorCode, RecordInput } from "../../base/ind
 import { ENTRY_TYPE } from "../../log/index.ts";
 import type { Entry } from "../../log/index.ts";
 import type { ReplicaOptions } from "../options.ts";
-import { ProducerTable } from "../producers.ts";
+import { ProducerTable } from "../producers/producers.ts";
 import { Replica } from "../replica.ts";
 import { FakeLog } from "./fake-log.ts";
 

@@ -3,8 +3,8 @@ import { encodeBatch } from "../../base/index.ts";
 import type { ProducerStamp } from "../../base/index.ts";
 import { ENTRY_TYPE } from "../../log/index.ts";
 import type { Entry } from "../../log/index.ts";
-import { encodeProducerCreated } from "../producer-codec.ts";
-import { ProducerTable } from "../producers.ts";
+import { encodeProducerCreated } from "../producers/codec.ts";
+import { ProducerTable } from "../producers/producers.ts";
 
 /** A log in memory that passes its entries to a producer table, like the real one. */
 export class Feed {

@@ -1,6 +1,6 @@
 import { ProglogError, silentObserver, systemClock } from "../../base/index.ts";
 import type { AppendOptions, Fields, Observer, ProducerIdentity } from "../../base/index.ts";
-import type { ProducerTable } from "../producers.ts";
+import type { ProducerTable } from "../producers/producers.ts";
 import type { Replica } from "../replica.ts";
 import { record } from "./harness.ts";
 import { withReplica } from "./sole-voter.ts";

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { soleVoter } from "../../base/index.ts";
 import { Log } from "../../log/index.ts";
 import type { ReplicaOptions } from "../options.ts";
-import { ProducerTable } from "../producers.ts";
+import { ProducerTable } from "../producers/producers.ts";
 import { Replica } from "../replica.ts";
 import { fixtureOptions } from "./harness.ts";
 

@@ -2,8 +2,8 @@ import fc from "fast-check";
 import { ENTRY_TYPE, logWire } from "../../log/index.ts";
 import type { Entry } from "../../log/index.ts";
 import type { Message, MessageKind } from "../../raft/index.ts";
-import type { Ends } from "../raft-codec.ts";
-import type { PeerMessage } from "../peer-message.ts";
+import type { PeerMessage } from "../peers/message.ts";
+import type { Ends } from "../peers/raft-codec.ts";
 
 /** Sender, receiver and log of all messages in these tests. */
 export const ENDS: Ends = { log: "default", from: 7, to: 2 ** 53 - 1 };

@@ -3,14 +3,14 @@ import { setImmediate as afterTurn } from "node:timers/promises";
 import type { Clock, ConfigurationMember, Observer } from "../../base/index.ts";
 import { logWire } from "../../log/index.ts";
 import type { Entry } from "../../log/index.ts";
-import { Mux } from "../mux.ts";
-import type { PeerRole, Refused } from "../peer-greeting.ts";
-import type { Hello, HelloAnswer, PeerIdentity } from "../peer-hello.ts";
-import { dialPlain } from "../peer-link.ts";
-import type { PeerDial, PeerLinkOptions } from "../peer-link.ts";
-import { PeerLinks } from "../peer-links.ts";
-import { PeerListener } from "../peer-listener.ts";
-import type { PeerMessage } from "../peer-message.ts";
+import type { PeerRole, Refused } from "../peers/greeting.ts";
+import type { Hello, HelloAnswer, PeerIdentity } from "../peers/hello.ts";
+import { dialPlain } from "../peers/link.ts";
+import type { PeerDial, PeerLinkOptions } from "../peers/link.ts";
+import { PeerLinks } from "../peers/links.ts";
+import { PeerListener } from "../peers/listener.ts";
+import type { PeerMessage } from "../peers/message.ts";
+import { Mux } from "../port/mux.ts";
 
 export type Message = PeerMessage;
 

@@ -1,9 +1,9 @@
 import { readFileSync } from "node:fs";
 import { below, chance } from "../../base/index.ts";
 import type { Random } from "../../base/index.ts";
-import { Keyring } from "../gossip-keyring.ts";
-import { decodePacket } from "../gossip-packet.ts";
-import { StreamReader } from "../gossip-stream.ts";
+import { Keyring } from "../gossip/keyring.ts";
+import { decodePacket } from "../gossip/packet.ts";
+import { StreamReader } from "../gossip/stream.ts";
 
 /** Keys of test clusters. They are not secret. */
 const KEYS: Readonly<Record<string, string>> = {

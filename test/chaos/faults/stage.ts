@@ -34,7 +34,7 @@ export interface FaultEvent {
   endedMs: number | undefined;
 }
 
-export interface StageParts {
+export interface StageDeps {
   readonly lab: Lab;
   readonly watch: Watch;
   readonly histories: Histories;
@@ -53,7 +53,7 @@ export class Stage {
   /** The affected servers, for the report. */
   target = "";
 
-  constructor({ lab, watch, histories, random, signal }: StageParts) {
+  constructor({ lab, watch, histories, random, signal }: StageDeps) {
     this.lab = lab;
     this.watch = watch;
     this.histories = histories;

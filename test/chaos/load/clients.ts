@@ -18,7 +18,9 @@ export async function runClients(
 ): Promise<void> {
   let count = 0;
   const next = <To>(history: To, until = signal): Load<To> => ({
-    ...{ history, signal: until, random: seededRandom(seed * 1_000 + count++) },
+    history,
+    signal: until,
+    random: seededRandom(seed * 1_000 + count++),
     client: (timeoutMs) => lab.client(timeoutMs),
   });
   const operator = (): Operator => ({ lab, histories, ...next(undefined) });

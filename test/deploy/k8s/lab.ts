@@ -250,7 +250,9 @@ export class Lab {
       "certificate-authority": this.#at("api.crt"),
     };
     const config = {
-      ...{ apiVersion: "v1", kind: "Config", "current-context": "lab" },
+      apiVersion: "v1",
+      kind: "Config",
+      "current-context": "lab",
       clusters: [{ name: "lab", cluster }],
       users: [{ name: "admin", user: { token } }],
       contexts: [{ name: "lab", context: { cluster: "lab", user: "admin" } }],

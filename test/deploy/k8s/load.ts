@@ -19,7 +19,9 @@ export class Clients {
   constructor(addresses: string, options: ConnectOptions) {
     this.#options = options;
     const load = (seed: number): Load => ({
-      ...{ history: this.#history, signal: this.#over.signal, random: seededRandom(seed) },
+      history: this.#history,
+      signal: this.#over.signal,
+      random: seededRandom(seed),
       client: () => connect(addresses, options),
     });
     this.#running = Promise.all([

@@ -71,7 +71,8 @@ export async function askAboutCluster(interview: Interview): Promise<void> {
   await askOnce("of no topic", { topics: [] });
   await askOnce("with permissions", {
     ...topic("seen"),
-    ...{ includeClusterAuthorizedOperations: true, includeTopicAuthorizedOperations: true },
+    includeClusterAuthorizedOperations: true,
+    includeTopicAuthorizedOperations: true,
   });
   const cluster = { includeClusterAuthorizedOperations: false };
   await interview.askInAll("DescribeCluster", DESCRIBE_CLUSTER, cluster);

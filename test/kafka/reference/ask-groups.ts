@@ -26,8 +26,12 @@ function subscription(...topics: readonly string[]): Buffer {
 }
 
 const joining = (groupId: string, memberId = "", rest = {}): object => ({
-  ...{ groupId, memberId, sessionTimeoutMs: 30_000, rebalanceTimeoutMs: 30_000 },
-  ...{ protocolType: "consumer", protocols: [{ name: "range", metadata: subscription("owned") }] },
+  groupId,
+  memberId,
+  sessionTimeoutMs: 30_000,
+  rebalanceTimeoutMs: 30_000,
+  protocolType: "consumer",
+  protocols: [{ name: "range", metadata: subscription("owned") }],
   ...rest,
 });
 
@@ -37,23 +41,30 @@ const committing = (
   generation: number,
   topicId?: string,
 ): object => ({
-  ...{ groupId, memberId, generationIdOrMemberEpoch: generation },
+  groupId,
+  memberId,
+  generationIdOrMemberEpoch: generation,
   topics: [{ name: "owned", topicId, partitions: [OFFSET] }],
 });
 const OFFSET = { partitionIndex: 0, committedOffset: 5, committedMetadata: "text" };
 
 const leaving = (groupId: string, memberId: string, groupInstanceId?: string): object => ({
-  ...{ groupId, memberId, members: [{ memberId, groupInstanceId: groupInstanceId ?? null }] },
+  groupId,
+  memberId,
+  members: [{ memberId, groupInstanceId: groupInstanceId ?? null }],
 });
 
 const offsetsOf = (groupId: string, topics: readonly object[] | null): object => ({
-  ...{ groupId, topics, groups: [{ groupId, topics }] },
+  groupId,
+  topics,
+  groups: [{ groupId, topics }],
 });
 const SOME = [{ name: "owned", partitionIndexes: [0, 1, 7] }];
 const someOf = (topicId: string): object[] => SOME.map((topic) => ({ ...topic, topicId }));
 
 const offsetDeletion = (groupId: string, name = "owned"): object => ({
-  ...{ groupId, topics: [{ name, partitions: [{ partitionIndex: 0 }] }] },
+  groupId,
+  topics: [{ name, partitions: [{ partitionIndex: 0 }] }],
 });
 
 const WITH_ID = "with only a member id";
@@ -69,7 +80,9 @@ interface Member {
 
 /** The assignment of the leader to itself. */
 const syncing = ({ memberId, ...rest }: Member, more = {}): object => ({
-  ...{ memberId, protocolType: "consumer", protocolName: "range" },
+  memberId,
+  protocolType: "consumer",
+  protocolName: "range",
   assignments: [{ memberId, assignment: Buffer.from("its partitions") }],
   ...rest,
   ...more,

@@ -125,9 +125,11 @@ export async function askToFetch(interview: Interview): Promise<void> {
   await append(interview, "read", batchOf(3), batchOf(2), batchOf(1));
   const topicId = await topicIdOf(interview, "read");
   const from = (places: readonly Place[], rest = {}, inPartition = {}): object => ({
-    ...{ maxWaitMs: 0, minBytes: 1 },
+    maxWaitMs: 0,
+    minBytes: 1,
     topics: places.map(([topic, partition, fetchOffset]) => ({
-      ...{ topic, topicId: topic === "read" ? topicId : UNKNOWN_TOPIC_ID },
+      topic,
+      topicId: topic === "read" ? topicId : UNKNOWN_TOPIC_ID,
       partitions: [{ partition, fetchOffset, partitionMaxBytes: 1_000_000, ...inPartition }],
     })),
     ...rest,

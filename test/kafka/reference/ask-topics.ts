@@ -26,7 +26,8 @@ export async function askToCreateTopics(interview: Interview): Promise<void> {
   const usual = { numPartitions: 1, replicationFactor: 1, assignments: [], configs: [] };
   const request = (topics: readonly object[], validateOnly = false): object => ({
     topics: topics.map((topic) => ({ ...usual, ...topic })),
-    ...{ timeoutMs: 10_000, validateOnly },
+    timeoutMs: 10_000,
+    validateOnly,
   });
   const ask = (title: string, topic: object, validateOnly = false) =>
     interview.ask(`CreateTopics ${title}`, CREATE_TOPICS, 5, request([topic], validateOnly));
@@ -54,7 +55,8 @@ export async function askToCreateTopics(interview: Interview): Promise<void> {
   await ask("only to validate", valid, true);
   await ask("only to validate an existing one", { name: "existing" }, true);
   await interview.ask("Metadata of a topic that was only validated", METADATA, 9, {
-    ...{ topics: [{ name: "validated" }], allowAutoTopicCreation: false },
+    topics: [{ name: "validated" }],
+    allowAutoTopicCreation: false,
   });
 
   const settings: Readonly<Record<string, readonly [string, string | null]>> = {
@@ -73,7 +75,8 @@ export async function askToCreateTopics(interview: Interview): Promise<void> {
 
   const byHand = { numPartitions: -1, replicationFactor: -1 };
   const replicas = (partitionIndex: number, ...brokerIds: readonly number[]): object => ({
-    ...{ partitionIndex, brokerIds },
+    partitionIndex,
+    brokerIds,
   });
   const assigned = (title: string, assignments: readonly object[], rest = {}) =>
     ask(`with ${title}`, { name: title.replaceAll(" ", "-"), ...byHand, assignments, ...rest });
@@ -94,7 +97,9 @@ export async function askToChangeTopics(interview: Interview): Promise<void> {
   await createTopic(interview, "changing", 2);
   const more = (name: string, count: number, rest = {}): object => ({
     topics: [{ name, count, assignments: null }],
-    ...{ timeoutMs: 10_000, validateOnly: false, ...rest },
+    timeoutMs: 10_000,
+    validateOnly: false,
+    ...rest,
   });
   const grow = (title: string, request: object) =>
     interview.ask(`CreatePartitions ${title}`, CREATE_PARTITIONS, 3, request);

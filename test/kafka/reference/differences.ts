@@ -40,7 +40,8 @@ const CONNECTIONS: readonly Reason[] = [
     differences: each(
       [...versions("DescribeLogDirs", 4, 5), "DescribeLogDirs of an unknown topic"],
       {
-        ...{ totalBytes: ["a size", null], usableBytes: ["a size", null] },
+        totalBytes: ["a size", null],
+        usableBytes: ["a size", null],
       },
     ),
   },
@@ -76,8 +77,10 @@ const RECORDS: readonly Reason[] = [
     reason: "Records can have any time. Kafka refuses those more than an hour ahead.",
     differences: {
       "Produce a time in two hours": {
-        ...{ errorCode: [32, 0], baseOffset: [-1, ANY] },
-        ...{ recordErrors: [ANY, []], errorMessage: ["a text", null] },
+        errorCode: [32, 0],
+        baseOffset: [-1, ANY],
+        recordErrors: [ANY, []],
+        errorMessage: ["a text", null],
       },
     },
   },
@@ -88,7 +91,7 @@ const RECORDS: readonly Reason[] = [
   {
     reason: "The time is that of the records, and the client knows it.",
     differences: each(["Produce a batch again", "Produce the fifth last batch again"], {
-      ...{ logAppendTimeMs: [ANY, -1] },
+      logAppendTimeMs: [ANY, -1],
     }),
   },
   {
@@ -126,11 +129,15 @@ const RECORDS: readonly Reason[] = [
     reason: "No committed record is ever replaced, so clients need not look for the place.",
     differences: {
       "Fetch with a last epoch": {
-        ...{ errorCode: [1, 0], highWatermark: [-1, 6], lastStableOffset: [-1, 6] },
-        ...{ logStartOffset: [-1, 0], records: [[], ANY] },
+        errorCode: [1, 0],
+        highWatermark: [-1, 6],
+        lastStableOffset: [-1, 6],
+        logStartOffset: [-1, 0],
+        records: [[], ANY],
       },
       "OffsetForLeaderEpoch after all epochs": {
-        ...{ leaderEpoch: [null, "an epoch"], endOffset: [-1, 6] },
+        leaderEpoch: [null, "an epoch"],
+        endOffset: [-1, 6],
       },
     },
   },
@@ -141,8 +148,11 @@ const TOPICS: readonly Reason[] = [
     reason: "Names of metrics do not contain names of topics, so . and _ are different characters.",
     differences: {
       "CreateTopics whose name differs only in . and _": {
-        ...{ errorCode: [17, 0], errorMessage: ["a text", null] },
-        ...{ numPartitions: [-1, 1], replicationFactor: [-1, 1], configs: [[], "all settings"] },
+        errorCode: [17, 0],
+        errorMessage: ["a text", null],
+        numPartitions: [-1, 1],
+        replicationFactor: [-1, 1],
+        configs: [[], "all settings"],
       },
     },
   },

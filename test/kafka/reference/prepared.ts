@@ -7,7 +7,7 @@ import {
   METADATA,
   PRODUCE,
 } from "../../../src/kafka/messages/index.ts";
-import { NO_TOPIC_ID } from "../../../src/server/index.ts";
+import { NO_TOPIC_ID } from "../../../src/service/index.ts";
 import type { Interview } from "./interview.ts";
 
 /** The time of the first record: any in the past, which is the same in each run. */
@@ -31,7 +31,8 @@ export async function createTopic(
   const [{ errorCode, errorMessage } = { errorCode: -1, errorMessage: "" }] = created.topics;
   if (errorCode !== 0) throw new Error(`the topic ${name} is not created: ${errorMessage ?? ""}`);
   const partitions = Array.from({ length: numPartitions }, (_, partitionIndex) => ({
-    ...{ partitionIndex, timestamp: END },
+    partitionIndex,
+    timestamp: END,
   }));
   const ends = { topics: [{ name, partitions }] };
   await interview.until(LIST_OFFSETS, 6, ends, ({ topics: [answered] }) => {
@@ -42,7 +43,8 @@ export async function createTopic(
 /** A batch with records that are a second apart. */
 export function batchOf(count: number, startMs: number = FIRST_MS, stamp?: ProducerStamp): Buffer {
   const records = Array.from({ length: count }, (_, at) => ({
-    ...{ value: Buffer.from(`${at}`), timestampMs: startMs + 1_000 * at },
+    value: Buffer.from(`${at}`),
+    timestampMs: startMs + 1_000 * at,
   }));
   return Buffer.from(encodeBatch(records, { nowMs: startMs, stamp }));
 }

@@ -1,6 +1,6 @@
 import { createServer } from "node:net";
 import type { Server } from "node:net";
-import { TEST_PORT_MIN } from "../../support/port-guard.ts";
+import { TEST_PORT_MIN } from "../../runner/port-guard.ts";
 
 const BLOCK_PORTS = 100;
 /**

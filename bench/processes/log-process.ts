@@ -1,0 +1,55 @@
+import { argv } from "node:process";
+import { openLog } from "../../src/embedded/open-log.ts";
+import type { EmbeddedLog } from "../../src/embedded/open-log.ts";
+import { residentMB } from "../support/processes.ts";
+import { valueOf } from "../support/values.ts";
+import { answerParent } from "./answer-parent.ts";
+
+/** A program that only has an embedded log. The row ends it regularly or kills it. */
+const directory = argv[2] ?? "";
+let log: EmbeddedLog | undefined;
+
+function opened(): EmbeddedLog {
+  if (log === undefined) throw new Error("the log is not open");
+  return log;
+}
+
+async function open({ fsync }: { fsync: boolean }): Promise<{ ms: number; residentMB: number }> {
+  const startMs = performance.now();
+  log = await openLog(directory, { fsync });
+  return { ms: performance.now() - startMs, residentMB: residentMB(process.pid) };
+}
+
+interface Filling {
+  readonly bytes: number;
+  readonly batchRecords: number;
+  /** The batches go to this many topics in turn; 0: to `default`. */
+  readonly topics?: number;
+}
+
+/** Appends until the log has grown by this number of bytes. A few batches share an fsync. */
+async function fill({ bytes, batchRecords, topics = 0 }: Filling) {
+  const lanes = Math.max(4, Math.round(5_000 / batchRecords));
+  const end = opened().engine.sizeBytes + bytes;
+  let next = opened().nextOffset;
+  let batches = 0;
+  const lane = async (): Promise<void> => {
+    while (opened().engine.sizeBytes < end) {
+      const values = Array.from({ length: batchRecords }, (_, n) => ({ value: valueOf(next + n) }));
+      next += batchRecords;
+      const to = topics === 0 ? opened() : opened().topic(`topic-${batches++ % topics}`);
+      await to.append(values);
+    }
+  };
+  await Promise.all(Array.from({ length: lanes }, lane));
+}
+
+answerParent(
+  {
+    open,
+    fill,
+    sizeBytes: () => opened().engine.sizeBytes,
+    nextOffset: () => opened().nextOffset,
+  },
+  async () => log?.close(),
+);

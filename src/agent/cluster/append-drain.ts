@@ -1,0 +1,70 @@
+import { ProglogError, systemClock } from "../../base/index.ts";
+import type { Clock } from "../../base/index.ts";
+import type { AppendGate } from "../../replica/index.ts";
+import * as limits from "../limits.ts";
+
+/**
+ * Stops appends on a server before it is removed from its cluster. After the removal, the leader does not answer the
+ * appends that this server has forwarded, so they are completed first. Clients send new ones to another server.
+ */
+export class AppendDrain implements AppendGate {
+  readonly #clock: Clock;
+  #inFlight = 0;
+  #refusal: ProglogError | undefined;
+  #onIdle: () => void = () => undefined;
+  #cancelReturn: () => void = () => undefined;
+
+  constructor(clock: Clock = systemClock) {
+    this.#clock = clock;
+  }
+
+  /**
+   * Rejects new appends, and resolves when all accepted ones are answered. If the server is not removed within
+   * `limits.appendDrainMsMax`, it accepts appends again.
+   */
+  begin(): Promise<void> {
+    this.#refusal ??= new ProglogError(
+      "UNAVAILABLE",
+      "the server is being removed from its cluster: use another one",
+      {
+        notAppended: true,
+      },
+    );
+    this.#cancelReturn();
+    this.#cancelReturn = this.#clock.after(limits.appendDrainMsMax, () => {
+      this.#refusal = undefined;
+    });
+    if (this.#inFlight === 0) return Promise.resolve();
+    return new Promise((resolve) => {
+      const before = this.#onIdle;
+      this.#onIdle = () => {
+        before();
+        resolve();
+      };
+    });
+  }
+
+  /** The server was removed, so it never accepts appends again. */
+  complete(): void {
+    void this.begin();
+    this.#cancelReturn();
+  }
+
+  /** Number of accepted appends without an answer. */
+  get inFlight(): number {
+    return this.#inFlight;
+  }
+
+  enter(): ProglogError | undefined {
+    if (this.#refusal === undefined) this.#inFlight += 1;
+    return this.#refusal;
+  }
+
+  leave(): void {
+    this.#inFlight -= 1;
+    if (this.#inFlight > 0) return;
+    const onIdle = this.#onIdle;
+    this.#onIdle = () => undefined;
+    onIdle();
+  }
+}

@@ -1,0 +1,500 @@
+import { CLUSTER_METHODS, CONTROL_CODECS } from "../../api/index.ts";
+import type {
+  ClusterMember,
+  ClusterStatus,
+  ControlMethodName,
+  ControlMethods,
+  RetentionSettings,
+} from "../../api/index.ts";
+import {
+  DEFAULT_TOPIC,
+  membersOf,
+  ProglogError,
+  retentionOf,
+  systemClock,
+  unknownPartition,
+} from "../../base/index.ts";
+import type { Clock, ConfigurationMember, Observer, TopicPartition } from "../../base/index.ts";
+import type { PeerDescription, Replica, ServerDescription } from "../../replica/index.ts";
+import { permissionOfMethod } from "../../service/index.ts";
+import type {
+  CallAccess,
+  Caller,
+  ClusterControl,
+  Gate,
+  GroupControl,
+} from "../../service/index.ts";
+import type { PeerCalls } from "../../transport/index.ts";
+import * as limits from "../limits.ts";
+import type { MembersSeen } from "../ports.ts";
+import type { AppendDrain } from "./append-drain.ts";
+import { replicasSeen } from "./gossip-tags.ts";
+import { changeOrTimeout, transferTo } from "./leadership-transfer.ts";
+import { OwnRemoval } from "./removals.ts";
+
+export interface AgentControlDeps {
+  readonly replica: Replica;
+  readonly calls: PeerCalls;
+  readonly clusterName: string;
+  readonly describe: () => ServerDescription;
+  readonly describePeer: (member: ConfigurationMember) => PeerDescription | undefined;
+  /** Undefined until gossip has started, which is after the ports are open. */
+  readonly membership: () => MembersSeen | undefined;
+  /** Stops the appends of this server before it is removed. */
+  readonly appendDrain: AppendDrain;
+  /** Connects to a server that is not a member yet. */
+  readonly learn: (member: ConfigurationMember) => void;
+  /** Undefined until the ports are created. */
+  readonly groups: () => GroupControl | undefined;
+  /** Undefined: every client has all permissions. */
+  readonly gate: Gate | undefined;
+  readonly observer: Observer;
+  readonly clock?: Clock | undefined;
+}
+
+const OF_TOPICS: ReadonlySet<ControlMethodName> = new Set([
+  "CreateTopic",
+  "SetTopic",
+  "DeleteTopic",
+]);
+
+const OF_GROUPS: ReadonlySet<ControlMethodName> = new Set([
+  "ListGroups",
+  "DescribeGroup",
+  "ResetGroup",
+  "DeleteGroup",
+]);
+
+/** They change nothing, and monitoring can repeat them often. */
+const READS: ReadonlySet<ControlMethodName> = new Set(["GetStatus", "ListGroups", "DescribeGroup"]);
+
+const UNREACHABLE: ReadonlySet<string> = new Set([
+  "UNAVAILABLE",
+  "NOT_LEADER",
+  "DEADLINE_EXCEEDED",
+]);
+
+type Asked<Name extends ControlMethodName> = ControlMethods[Name]["request"];
+type Answered<Name extends ControlMethodName> = ControlMethods[Name]["response"];
+
+/** The leader sends this to a server that it will remove. */
+const DEPART = "Depart";
+
+/** Precedes the name of a command whose permission the leader must check. A leader of 0.2.0 rejects it. */
+const CHECKED = "Checked";
+
+/** A forwarded command: the name of the method, and the request in the encoding of clients. */
+interface ForwardedCall {
+  readonly name: ControlMethodName | typeof DEPART;
+  readonly request: Buffer;
+  /** The client, if the leader must check its permission, or count a topic to it. */
+  readonly caller?: Pick<Caller, "subject" | "peer"> | undefined;
+}
+
+/**
+ * Commands of operators. The leader executes them; other servers forward them to it, one hop, and return the answer. The
+ * server that receives the command checks the permission of the operator. Only for a client that may use some
+ * consumer groups, and not all, the leader decides by its own access list.
+ */
+export class AgentControl implements ClusterControl {
+  readonly #deps: AgentControlDeps;
+  readonly #clock: Clock;
+  readonly ownRemoval: OwnRemoval;
+
+  constructor(deps: AgentControlDeps) {
+    this.#deps = deps;
+    this.#clock = deps.clock ?? systemClock;
+    this.ownRemoval = new OwnRemoval(this.#clock);
+    deps.calls.handle("control", async (payload, { clusterId, name }) => {
+      if (clusterId === "") {
+        throw new ProglogError(
+          "PERMISSION_DENIED",
+          `${name} has not joined a cluster, so it cannot forward commands`,
+        );
+      }
+      return this.#answer(decodeForwardedCall(payload));
+    });
+  }
+
+  async ask<Name extends ControlMethodName>(
+    name: Name,
+    request: Asked<Name>,
+    access?: CallAccess,
+  ): Promise<Answered<Name>> {
+    const { replica } = this.#deps;
+    for (let attempt = 1; ; attempt++) {
+      const { leader } = replica;
+      try {
+        if (replica.decides || leader === undefined)
+          return await this.#decide(name, request, access);
+        const answer = this.#forward(leader, name, request, access);
+        if (!this.#isOwnRemoval(name, request)) return await answer;
+        return await this.ownRemoval.asked(answer, {});
+      } catch (error) {
+        const { code } = ProglogError.from(error);
+        // Without a leader, the status of this server is still useful.
+        if (name === "GetStatus" && UNREACHABLE.has(code)) return this.#decide(name, request);
+        // Nothing was changed. The leadership has moved, possibly because of this command.
+        if (code !== "NOT_LEADER" || attempt === limits.controlAttemptsMax) throw error;
+      }
+      const isOther = (): boolean => replica.leader?.replicaId !== leader?.replicaId;
+      await changeOrTimeout(replica, () => replica.isLeading || isOther(), this.#clock);
+    }
+  }
+
+  #isOwnRemoval(name: ControlMethodName, request: object): boolean {
+    return (
+      name === "RemoveMember" && "name" in request && request.name === this.#deps.describe().id
+    );
+  }
+
+  async #forward<Name extends ControlMethodName>(
+    leader: ConfigurationMember,
+    name: Name,
+    request: Asked<Name>,
+    access: CallAccess | undefined,
+  ): Promise<Answered<Name>> {
+    // A leader of 0.2.0 would delete the records of partition 0.
+    checkPartitionOfDefault(request);
+    const { topicsRefusal } = this.#deps.replica;
+    const isOfTopics = OF_TOPICS.has(name) || topicOf(request) !== undefined;
+    // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
+    if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
+    const { encodeRequest, decodeResponse } = CONTROL_CODECS[name];
+    const log = topicOf(request) ?? "";
+    const { creator = "" } = request as { readonly creator?: string | undefined };
+    const named = creator === "" ? undefined : { subject: creator, peer: "" };
+    const caller = OF_GROUPS.has(name) && access?.allowsAllGroups === false ? access.caller : named;
+    const payload = encodeForwardedCall({
+      name,
+      request: encodeRequest({ ...request, log }),
+      caller,
+    });
+    const timeoutMs = limits.controlTimeoutMs;
+    const answer = this.#deps.calls.call(leader, "control", payload, { timeoutMs });
+    return decodeResponse(
+      await answer.catch((caught: unknown) => {
+        const error = ProglogError.from(caught);
+        if (error.code !== "UNKNOWN_METHOD") throw error;
+        // The client adds that the version may be an earlier one.
+        const text = `the leader ${leader.name} does not know ${name}`;
+        throw new ProglogError(error.code, text, { cause: error, notAppended: true });
+      }),
+    );
+  }
+
+  async #answer({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
+    const { replica, appendDrain, gate } = this.#deps;
+    if (name === DEPART) {
+      await appendDrain.begin();
+      return new Uint8Array();
+    }
+    if (!replica.decides) throw replica.notLeader();
+    const { decodeRequest, encodeResponse } = CONTROL_CODECS[name];
+    const { path } = CLUSTER_METHODS[name];
+    const access =
+      caller &&
+      gate?.accessOf(gate.callerAt(caller.subject, caller.peer), permissionOfMethod(path), path);
+    const decoded = decodeRequest(request);
+    const asked = name === "CreateTopic" ? { ...decoded, creator: caller?.subject } : decoded;
+    return encodeResponse((await this.#decide(name, asked, access)) as never);
+  }
+
+  async #decide<Name extends ControlMethodName>(
+    name: Name,
+    request: Asked<Name>,
+    access?: CallAccess,
+  ): Promise<Answered<Name>> {
+    const { replica, observer } = this.#deps;
+    checkPartitionOfDefault(request);
+    if (name !== "GetStatus") {
+      // A new leader can decide as soon as it has committed an entry.
+      await changeOrTimeout(replica, () => replica.isLeading || !replica.decides, this.#clock);
+      if (!replica.isLeading) throw replica.notLeader();
+      if (!READS.has(name)) {
+        observer.log("info", "cluster.control", {
+          method: name,
+          subject: access?.caller.subject,
+          ...loggable(request),
+        });
+      }
+    }
+    switch (name) {
+      case "GetStatus":
+        return this.#status();
+      case "TransferLeadership":
+        return this.#transfer(request as Asked<"TransferLeadership">);
+      case "AddMember":
+        return this.#add(request as Asked<"AddMember">);
+      case "RemoveMember":
+        return this.#remove(request as Asked<"RemoveMember">);
+      case "CreateTopic":
+      case "SetTopic": {
+        const { partitions, ...rest } = request as Asked<"CreateTopic">;
+        const kind = name === "CreateTopic" ? "create" : "set";
+        await replica.changeTopic({ kind, partitions: partitions || undefined, ...rest });
+        return {};
+      }
+      case "DeleteTopic": {
+        const { name: topic, topicEpoch } = request as Asked<"DeleteTopic">;
+        await replica.changeTopic({ kind: "delete", name: topic, topicId: topicEpoch });
+        return {};
+      }
+      case "SetRetention":
+        return this.#setRetention(request as Asked<"SetRetention">);
+      case "DeleteBefore":
+        return this.#deleteBefore(request as Asked<"DeleteBefore">);
+      case "EraseRecords": {
+        const { partition = 0, from, to = from + 1 } = request as Asked<"EraseRecords">;
+        const topic = topicOf(request) ?? DEFAULT_TOPIC;
+        await replica.eraseRecords({ topic, partition }, { from, to });
+        return {};
+      }
+      case "ListGroups":
+        return this.#groups.list(request as Asked<"ListGroups">, access);
+      case "DescribeGroup":
+        return this.#groups.describe(request as Asked<"DescribeGroup">, access);
+      case "ResetGroup":
+        return this.#groups.reset(request as Asked<"ResetGroup">, access);
+      case "DeleteGroup":
+        return this.#groups.delete(request as Asked<"DeleteGroup">, access);
+    }
+  }
+
+  get #groups(): GroupControl {
+    const groups = this.#deps.groups();
+    if (groups !== undefined) return groups;
+    throw new ProglogError("UNAVAILABLE", "the server is starting: retry", { notAppended: true });
+  }
+
+  #status(): ClusterStatus {
+    const { replica, clusterName, describe } = this.#deps;
+    const { term, commitIndex, lastIndex, configuration, damaged } = replica.status;
+    const { clusterId, id } = describe();
+    return {
+      clusterName,
+      clusterId,
+      term,
+      commitIndex,
+      lastIndex,
+      damaged,
+      answeredBy: id,
+      leader: replica.leader?.name ?? "",
+      lowest: replica.lowestOffset,
+      next: replica.highWatermark,
+      retention: replica.retention,
+      members: membersOf(configuration).map((member) => this.#memberOf(member)),
+    };
+  }
+
+  #memberOf(member: ConfigurationMember): ClusterMember {
+    const { replica, describe, describePeer } = this.#deps;
+    const { name, replicaId } = member;
+    const { voters, votersOutgoing } = replica.status.configuration;
+    const isOwn = replicaId === replica.replicaId;
+    const isVoter = [...voters, ...votersOutgoing].some((voter) => voter.replicaId === replicaId);
+    const { rpcAddress = "" } = (isOwn ? describe() : describePeer(member)) ?? {};
+    const other = replica.isLeading
+      ? {
+          matchedIndex: replica.members.matched(replicaId),
+          silentMs: replica.members.silentMs(replicaId),
+        }
+      : { matchedIndex: undefined, silentMs: undefined };
+    const own = { matchedIndex: replica.status.lastIndex, silentMs: 0 };
+    return {
+      name,
+      replicaId,
+      rpcAddress,
+      role: isVoter ? "voter" : "learner",
+      isLeader: replica.leader?.replicaId === replicaId,
+      ...(isOwn ? own : other),
+    };
+  }
+
+  async #transfer({ to }: Asked<"TransferLeadership">): Promise<Answered<"TransferLeadership">> {
+    const { replica } = this.#deps;
+    const target = to === "" ? undefined : this.#voter(to).replicaId;
+    const leader = await transferTo(replica, target, this.#clock);
+    if (leader !== undefined) return { leader: leader.name };
+    if (replica.status.configuration.voters.length === 1) {
+      throw new ProglogError("UNAVAILABLE", "the cluster has no other voter that could lead");
+    }
+    const what = to === "" ? "no other voter could" : `${to} could not`;
+    const text = `${what} take over in time: see proglog cluster status for voters that are behind or unreachable`;
+    throw new ProglogError("UNAVAILABLE", text);
+  }
+
+  /** Adds a learner. The reconciler makes it a voter when it has caught up. */
+  async #add({ name }: Asked<"AddMember">): Promise<Answered<"AddMember">> {
+    const { replica, membership, learn } = this.#deps;
+    const member = seenBy(membership()).find((seen) => seen.name === name);
+    if (member === undefined) {
+      const text = `gossip knows no running server ${name}: start it with --start-join-addrs`;
+      throw new ProglogError("CONFIGURATION", text);
+    }
+    learn(member);
+    await replica.members.addLearner(member);
+    return { member: this.#memberOf(member) };
+  }
+
+  /**
+   * A leader does not remove itself. It first transfers the leadership, and the new leader removes it, so that the
+   * remaining servers learn that the removal is committed.
+   */
+  async #remove({ name, force }: Asked<"RemoveMember">): Promise<Answered<"RemoveMember">> {
+    const { replica } = this.#deps;
+    const named = membersOf(replica.status.configuration).filter((member) => member.name === name);
+    if (named.length === 0) throw unknownMember(name);
+    for (const member of named) {
+      const { replicaId } = member;
+      if (!force) this.#checkMajorityWithout(replicaId);
+      if (replicaId === replica.replicaId) {
+        await this.#transfer({ to: "" });
+        throw replica.notLeader();
+      }
+      await this.#letDepart(member);
+      await replica.members.remove(replicaId);
+    }
+    return {};
+  }
+
+  /** Lets a server complete its appends before the removal. Does not wait for one that is unreachable or of an earlier version. */
+  async #letDepart(member: ConfigurationMember): Promise<void> {
+    const { replica, calls } = this.#deps;
+    if (replica.members.silentMs(member.replicaId) >= limits.promotedSilentMs) return;
+    const payload = encodeForwardedCall({ name: DEPART, request: Buffer.alloc(0) });
+    try {
+      await calls.call(member, "control", payload, { timeoutMs: limits.appendDrainAskedMsMax });
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+    }
+  }
+
+  /** Rejects a removal after which no majority is reachable, because the cluster could not change anything any more. */
+  #checkMajorityWithout(gone: number): void {
+    const { replica } = this.#deps;
+    const left = replica.status.configuration.voters.filter(({ replicaId }) => replicaId !== gone);
+    if (left.length === 0) {
+      throw new ProglogError(
+        "CONFIGURATION",
+        "it is the only voter, and a cluster needs at least one",
+      );
+    }
+    const isHeard = ({ replicaId }: ConfigurationMember): boolean =>
+      replicaId === replica.replicaId ||
+      replica.members.silentMs(replicaId) < limits.promotedSilentMs;
+    const heard = left.filter(isHeard).length;
+    if (heard > left.length / 2) return;
+    const text = `only ${heard} of the ${left.length} remaining voters are reachable, which is no majority`;
+    throw new ProglogError("CONFIGURATION", `${text}: start the others first, or use --force`);
+  }
+
+  async #setRetention(request: Asked<"SetRetention">): Promise<RetentionSettings> {
+    const { replica } = this.#deps;
+    const topic = topicOf(request);
+    if (topic !== undefined) return this.#setTopicRetention(topic, request);
+    const { retentionBytes, retentionMs } = replica.retention;
+    await replica.setRetention({
+      retentionBytes: request.retentionBytes ?? retentionBytes,
+      retentionMs: request.retentionMs ?? retentionMs,
+    });
+    return replica.retention;
+  }
+
+  async #setTopicRetention(
+    name: string,
+    request: Asked<"SetRetention">,
+  ): Promise<RetentionSettings> {
+    const { replica } = this.#deps;
+    // Without a limit, the field is 0 and the setting of the topic is absent.
+    const textOf = (limit: number): string => (limit === 0 ? "" : String(limit));
+    const { retentionBytes, retentionMs } = request;
+    const settings = {
+      ...(retentionBytes !== undefined && { "retention.bytes": textOf(retentionBytes) }),
+      ...(retentionMs !== undefined && { "retention.ms": textOf(retentionMs) }),
+    };
+    await replica.changeTopic({ kind: "set", name, settings });
+    const present = retentionOf(replica.topicTable.named(name)?.settings ?? {});
+    return {
+      retentionBytes: Math.max(0, present.retentionBytes),
+      retentionMs: Math.max(0, present.retentionMs),
+    };
+  }
+
+  async #deleteBefore(request: Asked<"DeleteBefore">): Promise<Answered<"DeleteBefore">> {
+    const { replica } = this.#deps;
+    const { offset, partition = 0 } = request;
+    const topic = topicOf(request);
+    if (topic !== undefined) {
+      await replica.removeBefore({ topic, partition }, offset);
+      return { lowest: replica.recordsAt({ topic, partition })?.lowestOffset ?? offset };
+    }
+    await replica.deleteBefore(offset);
+    return { lowest: replica.lowestOffset };
+  }
+
+  #voter(name: string): ConfigurationMember {
+    const { voters } = this.#deps.replica.status.configuration;
+    const voter = voters.find((each) => each.name === name);
+    if (voter === undefined) throw unknownMember(name);
+    return voter;
+  }
+}
+
+/** The topic that a request names; undefined for `default`. */
+function topicOf(request: object): string | undefined {
+  const { log = "" } = request as { readonly log?: string };
+  return log === "" || log === DEFAULT_TOPIC ? undefined : log;
+}
+
+/** Throws `UNKNOWN_LOG` if a request names a partition of `default` other than its only one. */
+function checkPartitionOfDefault(request: object): void {
+  const { topic = topicOf(request) ?? DEFAULT_TOPIC, partition = 0 } =
+    request as Partial<TopicPartition>;
+  if (topic === DEFAULT_TOPIC && partition !== 0) throw unknownPartition({ topic, partition }, 1);
+}
+
+function unknownMember(name: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", `no voter or learner is called ${name}`);
+}
+
+function seenBy(membership: MembersSeen | undefined): readonly ConfigurationMember[] {
+  return membership === undefined ? [] : replicasSeen(membership);
+}
+
+function loggable(request: object): Record<string, string> {
+  // An empty text is an absent field.
+  const given = Object.entries(request).filter(([, value]) => value !== undefined && value !== "");
+  const textOf = (value: unknown): string =>
+    typeof value === "string" ? value : JSON.stringify(value);
+  return Object.fromEntries(given.map(([name, value]) => [name, textOf(value)]));
+}
+
+/** Texts, each after its length u8, then the request: the name, or `CHECKED` · subject · peer · name. */
+function encodeForwardedCall({ name, request, caller }: ForwardedCall): Uint8Array {
+  const texts = caller === undefined ? [name] : [CHECKED, caller.subject, caller.peer, name];
+  return Buffer.concat([
+    ...texts.flatMap((text) => [Buffer.of(text.length), Buffer.from(text)]),
+    request,
+  ]);
+}
+
+function decodeForwardedCall(payload: Uint8Array): ForwardedCall {
+  const bytes = Buffer.from(payload.buffer, payload.byteOffset, payload.length);
+  let end = 0;
+  const nextText = (): string => {
+    const at = end + 1;
+    end = at + (bytes[end] ?? 0);
+    return bytes.toString("utf8", at, end);
+  };
+  const first = nextText();
+  const caller = first === CHECKED ? { subject: nextText(), peer: nextText() } : undefined;
+  const name = caller === undefined ? first : nextText();
+  if (name !== DEPART && !Object.hasOwn(CONTROL_CODECS, name)) {
+    throw new ProglogError(
+      "UNKNOWN_METHOD",
+      `this version has no method ${JSON.stringify(name.slice(0, 64))}`,
+    );
+  }
+  return { name: name as ForwardedCall["name"], request: bytes.subarray(end), caller };
+}

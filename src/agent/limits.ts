@@ -1,0 +1,42 @@
+export * from "../auth/limits.ts";
+export * from "../groups/limits.ts";
+export * from "../replica/limits.ts";
+export * from "../transport/limits.ts";
+
+/** Waiting servers contact each other at this interval to form a cluster, with this timeout. */
+export const bootstrapPauseMs = 300;
+export const bootstrapCallTimeoutMs = 2_000;
+/** The number of servers in a new cluster. More can be added later. */
+export const bootstrapExpectMax = 99;
+/** The interval of checks for servers to add or to promote. */
+export const reconcileIntervalMs = 200;
+/** The interval at which the leader checks for permanently lost servers. */
+export const autopilotIntervalMs = 10_000;
+/** The minimum time without a message before a server is considered permanently lost. */
+export const autopilotRemoveAfterMsMin = 60_000;
+/** A learner is promoted only if it sent a message within this time. */
+export const promotedSilentMs = 1_000;
+/** After this time without a leader, a server ends waiting reads with `NOT_LEADER`. */
+export const leaderlessWaitMsMax = 10_000;
+/** The delay before a server checks again whether it has caught up. */
+export const readinessRetryMs = 100;
+/** The voters to which a stopping leader tries to transfer leadership, and the timeout for each. */
+export const transferAttemptsMax = 2;
+export const transferTimeoutMs = 750;
+
+/** Connections on the health port. Kubelets and metrics collectors are few. */
+export const healthConnectionsMax = 256;
+/** Lines without effect that are logged individually. */
+export const policyWarningsMax = 20;
+
+/** The maximum duration of a graceful leave when the server stops. */
+export const leaveTimeoutMs = 5_000;
+
+/** Attempts to find the leader for an operator's command if the leader changes meanwhile. */
+export const controlAttemptsMax = 3;
+/** The time that a removed server waits to learn of its removal from the peers it contacts. */
+export const ownRemovalToldMsMax = 3_000;
+/** The time that the leader waits for a server to confirm its departure before removing it. */
+export const appendDrainAskedMsMax = 3_000;
+/** The time after which a server accepts appends again if its removal did not take place. */
+export const appendDrainMsMax = 10_000;

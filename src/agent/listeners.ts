@@ -1,0 +1,398 @@
+import { isIP } from "node:net";
+import type { AddressInfo } from "node:net";
+import { hostname } from "node:os";
+import { formatAddress, ProglogError, silentCallObserver } from "../base/index.ts";
+import type { CallObserver, Observer, TopicSettings } from "../base/index.ts";
+import { GrpcServer, HealthServer } from "../grpc/index.ts";
+import type { HealthServerOptions } from "../grpc/index.ts";
+import { createHttpGateway } from "../http/index.ts";
+import type { HttpGateway, HttpGatewayOptions } from "../http/index.ts";
+import { kafkaProtocol, KafkaServer } from "../kafka/index.ts";
+import type { HostPort } from "../kafka/index.ts";
+import type {
+  ClusterCommitLog,
+  ClusterControl,
+  GroupControl,
+  ExternalPort,
+  Tails,
+} from "../service/index.ts";
+import { http1Protocol, http2Protocol, Mux } from "../transport/index.ts";
+import type { Protocol } from "../transport/index.ts";
+import { explainTakenAddress } from "./config/settings.ts";
+import type { AgentConfig, SettingName } from "./config/settings.ts";
+import { isLoopback, parseAddress } from "./config/values.ts";
+import * as limits from "./limits.ts";
+import type { Security } from "./security.ts";
+
+/** The hosts of the port for Kafka's clients. */
+export interface KafkaListener {
+  /** The address to listen on. */
+  readonly host: string;
+  /** The name or address that clients connect to. */
+  readonly advertisedHost: string;
+}
+
+interface ListenersOptions extends Pick<HttpGatewayOptions, "readiness" | "metrics"> {
+  readonly tails: Tails;
+  /** The name of this server. */
+  readonly name: string;
+  readonly observer: Observer;
+  /** Observes all calls, for metrics, traces and the access log. */
+  readonly calls: CallObserver | undefined;
+  /** Answers the commands of operators. */
+  readonly control: ClusterControl;
+  readonly security: Security;
+  /** The `host:port` of the named server for clients outside the network. */
+  readonly externalOf: ExternalPort["addressOf"];
+  /** The same for Kafka's clients; undefined if that server has no port for them. */
+  readonly kafkaOf: (name: string) => string | undefined;
+  readonly kafkaListener?: KafkaListener | undefined;
+  /** Calls back when the leader may have changed. Returns a function that unsubscribes. */
+  readonly onLeaderChange: (listener: () => void) => () => void;
+  /** The protocol between servers, on the same port as gRPC. */
+  readonly peers: Protocol;
+}
+
+/** The port that Kafka's clients and its documentation use. */
+const KAFKA_PORT = 9092;
+
+/**
+ * The ports for clients: one for gRPC and HTTP, and optional ones for HTTP alone, for clients outside the network, and
+ * for Kafka's clients.
+ */
+export class Listeners {
+  readonly #config: AgentConfig;
+  readonly #observer: Observer;
+  readonly #host: string;
+  readonly #kafkaListener: KafkaListener | undefined;
+  readonly #grpc: GrpcServer;
+  readonly #gateway: HttpGateway;
+  readonly #kafka: KafkaServer;
+  readonly #security: Security;
+  readonly #peers: Protocol;
+  #draining: Promise<unknown> | undefined;
+  #mux: Mux | undefined;
+  #httpMux: Mux | undefined;
+  #externalMux: Mux | undefined;
+  #kafkaMux: Mux | undefined;
+  #rpcAddress = "";
+  #httpAddress: string | undefined;
+  #externalAddress: string | undefined;
+  #kafkaAddress: string | undefined;
+  /** Kept after the port is closed, because its last connections still need it. */
+  #externalPort: number | undefined;
+
+  constructor(config: AgentConfig, options: ListenersOptions) {
+    this.#config = config;
+    this.#observer = options.observer;
+    this.#host = parseAddress(config.bindAddr)?.host ?? "";
+    this.#kafkaListener = options.kafkaListener;
+    this.#security = options.security;
+    this.#peers = options.peers;
+    const { tails, name, observer, calls, control } = options;
+    const { gate } = options.security;
+    const external: ExternalPort = {
+      isAt: (port) => port !== undefined && port === this.#externalPort,
+      addressOf: options.externalOf,
+    };
+    this.#gateway = createHttpGateway({
+      ...options,
+      gate,
+      external,
+      allowedOrigins: config.httpAllowOrigin,
+      allowedHosts: acceptedHosts(config),
+    });
+    const http = this.#gateway.receiveStream;
+    this.#grpc = new GrpcServer({ tails, name, observer, calls, gate, control, external, http });
+    this.#grpc.setServing(false);
+    this.#kafka = new KafkaServer({
+      log: tails.log as ClusterCommitLog,
+      name,
+      addressOf: (each) => this.#kafkaOf(each, name, options.kafkaOf),
+      control,
+      createsTopics: config.kafkaCreateTopics,
+      newTopics: { partitions: config.kafkaTopicPartitions, settings: kafkaTopicSettings(config) },
+      onLeaderChange: options.onLeaderChange,
+      initialDelayMs: config.kafkaGroupDelay,
+      gate,
+      authentication: options.security.kafkaLogin,
+      observer,
+      calls: calls ?? silentCallObserver,
+    });
+  }
+
+  /** `host:port`, with the host name of this machine in place of 0.0.0.0 or ::. */
+  get rpcAddress(): string {
+    return this.#rpcAddress;
+  }
+
+  /** Open connections of the RPC port. */
+  get connections(): number {
+    return this.#mux?.connections ?? 0;
+  }
+
+  get httpAddress(): string | undefined {
+    return this.#httpAddress;
+  }
+
+  /** The address on this machine of the port for clients outside the network, if any. */
+  get externalAddress(): string | undefined {
+    return this.#externalAddress;
+  }
+
+  /** The address on this machine of the port for Kafka's clients, if any. */
+  get kafkaAddress(): string | undefined {
+    return this.#kafkaAddress;
+  }
+
+  /** The address of that port for clients. */
+  get advertisedKafka(): string | undefined {
+    const { advertiseKafkaAddr, advertiseRpcAddr } = this.#config;
+    const own = parseAddress(this.#kafkaAddress ?? "");
+    if (own === undefined || advertiseKafkaAddr !== "") return own && advertiseKafkaAddr;
+    if (this.#kafkaListener !== undefined) return this.#kafkaAddress;
+    return formatAddress(parseAddress(advertiseRpcAddr)?.host ?? own.host, own.port);
+  }
+
+  /** The commands about consumer groups, on the leader. */
+  get groups(): GroupControl {
+    return this.#kafka.groups;
+  }
+
+  /** Updates the metrics of consumer groups. */
+  collectLag(): Promise<void> {
+    return this.#kafka.updateMetrics();
+  }
+
+  /** Opens the ports. Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address cannot be used. */
+  async open(): Promise<void> {
+    const { rpcPort, httpPort, externalPort } = this.#config;
+    const http = http1Protocol(this.#gateway.server);
+    const grpc = http2Protocol(
+      (socket) => this.#grpc.accept(socket),
+      () => this.#grpc.closeUnused(),
+    );
+    this.#mux = await this.#listen("rpcPort", rpcPort, [this.#peers, grpc, http]);
+    this.#rpcAddress = this.#addressOf(this.#mux.address);
+    if (httpPort !== 0) {
+      this.#httpMux = await this.#listen("httpPort", httpPort, [http]);
+      this.#httpAddress = this.#addressOf(this.#httpMux.address);
+    }
+    if (externalPort !== 0) {
+      this.#externalMux = await this.#listen("externalPort", externalPort, [grpc, http]);
+      this.#externalPort = this.#externalMux.address.port;
+      this.#externalAddress = this.#addressOf(this.#externalMux.address);
+    }
+    await this.#openKafka();
+    this.#security.onRenewal(() => this.#renew());
+  }
+
+  async #openKafka(): Promise<void> {
+    const { kafkaPort } = this.#config;
+    if (kafkaPort === 0) return;
+    this.#kafka.start();
+    const protocols = [kafkaProtocol((socket) => this.#kafka.accept(socket))];
+    const isOptional = kafkaPort === "if-free";
+    try {
+      this.#kafkaMux = await this.#listen(
+        "kafkaPort",
+        isOptional ? KAFKA_PORT : kafkaPort,
+        protocols,
+      );
+    } catch (error) {
+      if (!isOptional || ProglogError.from(error).code !== "ADDRESS_IN_USE") throw error;
+      const reason = `another program uses port ${KAFKA_PORT}, so this server has no port for Kafka clients: choose another with --kafka-port`;
+      this.#observer.log("warn", "kafka.port-taken", { reason });
+      return;
+    }
+    this.#kafkaAddress = this.#addressOf(
+      this.#kafkaMux.address,
+      this.#kafkaListener?.advertisedHost,
+    );
+  }
+
+  #kafkaOf(
+    name: string,
+    own: string,
+    others: (name: string) => string | undefined,
+  ): HostPort | undefined {
+    return parseAddress((name === own ? this.advertisedKafka : others(name)) ?? "");
+  }
+
+  /** Sets the answer to gRPC health checks. */
+  setServing(isServing: boolean): void {
+    this.#grpc.setServing(isServing);
+  }
+
+  /** Rejects new calls and completes running ones. Connections of other servers stay open. */
+  async drain(): Promise<void> {
+    for (const port of this.#ports) port.stop();
+    this.#draining ??= Promise.all([
+      this.#gateway.close(),
+      this.#grpc.drain(),
+      this.#kafka.drain(),
+    ]);
+    await this.#draining;
+  }
+
+  /** Drains, then closes all remaining connections. */
+  async close(): Promise<void> {
+    await this.drain();
+    await Promise.all(this.#ports.map((port) => port.close()));
+  }
+
+  get #ports(): readonly Mux[] {
+    const all = [this.#mux, this.#httpMux, this.#externalMux, this.#kafkaMux];
+    return all.filter((port) => port !== undefined);
+  }
+
+  #listen(
+    setting: SettingName,
+    given: number | "auto",
+    protocols: readonly Protocol[],
+  ): Promise<Mux> {
+    const tls = setting === "kafkaPort" ? this.#security.kafkaTls : this.#security.tls;
+    const own = setting === "kafkaPort" ? this.#kafkaListener : undefined;
+    const at = { host: own?.host ?? this.#host, port: given === "auto" ? 0 : given };
+    return explainTakenAddress(
+      setting,
+      Mux.listen({ ...at, protocols, observer: this.#observer, tls }),
+    );
+  }
+
+  #renew(): void {
+    const { context } = this.#security;
+    if (context === undefined) return;
+    for (const port of this.#ports) port.renew(context);
+  }
+
+  #addressOf({ port }: AddressInfo, host = this.#host): string {
+    const isEverywhere = host === "0.0.0.0" || host === "::";
+    return formatAddress(isEverywhere ? hostname() : host, port);
+  }
+}
+
+function kafkaTopicSettings(config: AgentConfig): TopicSettings {
+  const { kafkaTopicRetentionMs: ms, kafkaTopicRetentionBytes: bytes } = config;
+  const settings: Record<string, string> = {};
+  if (ms > 0) settings["retention.ms"] = String(ms);
+  if (bytes > 0) settings["retention.bytes"] = String(bytes);
+  return settings;
+}
+
+/**
+ * The port for health checks and metrics, without TLS. It opens before the log, whose recovery can take minutes, and
+ * closes last, because a server that does not answer health checks could be restarted meanwhile.
+ */
+export class HealthListener {
+  readonly #server: HealthServer;
+  readonly #mux: Mux;
+  readonly address: string;
+
+  private constructor(server: HealthServer, mux: Mux, host: string) {
+    this.#server = server;
+    this.#mux = mux;
+    this.address = formatAddress(host, mux.address.port);
+  }
+
+  /** Undefined if no health port is configured. Rejects like `Mux.listen`. */
+  static async open(
+    { healthPort, bindAddr }: AgentConfig,
+    options: HealthServerOptions & { readonly observer: Observer },
+  ): Promise<HealthListener | undefined> {
+    if (healthPort === 0) return undefined;
+    const host = parseAddress(bindAddr)?.host ?? "";
+    const server = new HealthServer(options);
+    // Health checks are never refused for lack of resources: a healthy server would be restarted.
+    const protocols = [
+      http2Protocol((socket) => server.accept(socket)),
+      http1Protocol(server.http),
+    ].map((protocol) => ({ ...protocol, isEssential: true }));
+    const listening = Mux.listen({
+      host,
+      port: healthPort === "auto" ? 0 : healthPort,
+      protocols,
+      connectionsMax: limits.healthConnectionsMax,
+      observer: options.observer,
+    });
+    const mux = await explainTakenAddress("healthPort", listening);
+    return new HealthListener(server, mux, host);
+  }
+
+  setStarted(): void {
+    this.#server.setStarted();
+  }
+
+  setReady(isReady: boolean): void {
+    this.#server.setReady(isReady);
+  }
+
+  async close(): Promise<void> {
+    this.#mux.stop();
+    this.#server.close();
+    await this.#mux.close();
+  }
+}
+
+/**
+ * Domains that do not exist in the public DNS: reserved ones (RFC 6761, RFC 6762, RFC 8375, ICANN's `internal`), and
+ * others that are common in private networks and not delegated. `svc` belongs to Kubernetes Services.
+ */
+const PRIVATE_DOMAINS: readonly string[] = [
+  "localhost",
+  "local",
+  "home.arpa",
+  "internal",
+  "svc",
+  "lan",
+  "home",
+  "corp",
+];
+
+type HostSettings = Pick<
+  AgentConfig,
+  | "bindAddr"
+  | "serverTlsCertFile"
+  | "advertiseRpcAddr"
+  | "advertiseHttpAddr"
+  | "advertiseExternalAddr"
+  | "httpAllowHost"
+  | "httpAllowOrigin"
+>;
+
+/**
+ * Returns a function that says whether the HTTP API accepts a value of `Host`, besides those of loopback. It takes a host
+ * without port, in lower case, with an IPv6 address in brackets.
+ *
+ * This protects against DNS rebinding: if the domain of a web page resolves to the address of this server, the page can
+ * read from the server as from its own site. Its GET requests have no `Origin`, so only `Host` shows the domain.
+ *
+ * - With TLS, all hosts are accepted, because the browser rejects the certificate.
+ * - Beyond loopback, hosts are accepted that the domain of an attacker cannot be: addresses, and names that do not exist
+ *   in the public DNS.
+ * - On loopback, only configured names are accepted, because a name of the local network (mDNS) could resolve there too.
+ */
+export function acceptedHosts(config: HostSettings): (host: string) => boolean {
+  const { httpAllowHost, httpAllowOrigin, bindAddr } = config;
+  const isOpen = httpAllowHost.includes("*") || httpAllowOrigin.includes("*");
+  if (config.serverTlsCertFile !== "" || isOpen) return () => true;
+  const { advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr } = config;
+  const addresses = [bindAddr, advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr];
+  const known = new Set([
+    ...addresses.flatMap((address) => parseAddress(address)?.host.toLowerCase() ?? []),
+    ...httpAllowHost,
+    ...httpAllowOrigin.map((origin) => new URL(origin).hostname),
+  ]);
+  if (isLoopback(parseAddress(bindAddr)?.host ?? "")) return (host) => known.has(host);
+  known.add(hostname().toLowerCase());
+  return (host) => known.has(host) || isAddress(host) || isPrivate(host);
+}
+
+function isAddress(host: string): boolean {
+  return isIP(host.replace(/^\[(.*)\]$/, "$1")) !== 0;
+}
+
+/** Names without a dot are private too: those of containers, machines and Services. */
+function isPrivate(host: string): boolean {
+  return !host.includes(".") || PRIVATE_DOMAINS.some((domain) => host.endsWith(`.${domain}`));
+}

@@ -1,0 +1,17 @@
+import { recordHeadersMax } from "../base/limits.ts";
+
+export * from "../base/limits.ts";
+
+const KiB = 1024;
+
+/** Requests in one ProduceGroups message. */
+export const produceGroupMax = 512;
+/** The nesting depth of a JSON body. */
+export const jsonDepthMax = 16;
+/** Brackets and commas of one record in JSON. Each header has at most five. */
+export const jsonMarksMax: number = 5 * recordHeadersMax + 100;
+/** The same text after gRPC has encoded it for a header. */
+export const errorHeaderCharsMax = 1_536;
+
+/** Bytes of an oversized record that are written as JSON at once. */
+export const jsonPieceBytes: number = 64 * KiB;

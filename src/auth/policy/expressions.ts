@@ -1,0 +1,68 @@
+/**
+ * What the text of a Casbin expression says: a model's matcher, or a rule for `eval` in a policy
+ * line. Casbin writes `r.sub` as `r_sub`.
+ */
+import { shown } from "../shown.ts";
+
+/** Placeholders of Casbin's path patterns, by the functions that replace them. */
+const PLACEHOLDERS: readonly (readonly [functions: RegExp, start: string, whole: RegExp])[] = [
+  [/\bkey(?:Match|Get)2\(/, "/:", /(.*):[^/]+(.*)/],
+  [/\bkeyMatch[345]\(/, "/{", /(.*)\{[^/]+\}(.*)/],
+];
+/** What Casbin puts in place of a placeholder. It can complete the one before it. */
+const REPLACEMENT = "[^/]+";
+const LITERAL = /"[^"]*"|'[^']*'/g;
+
+/**
+ * Returns what Casbin would not report about an expression, or undefined. Casbin takes an unknown
+ * function's result and an unknown attribute for undefined: `!isBlocked(r.sub)` is true for every
+ * subject, and a line that denies by `r.sub.Team` never matches.
+ */
+export function problemOfExpression(
+  expression: string,
+  functions: ReadonlySet<string>,
+): string | undefined {
+  const code = expression.replaceAll(LITERAL, "''");
+  for (const [, name = ""] of code.matchAll(/(?<![\w$.])([A-Za-z_$][\w$]*)\s*\(/g)) {
+    if (name === "in" || name === "eval" || functions.has(name)) continue;
+    return `calls ${shown(name)}, which is neither a function of Casbin nor a role definition`;
+  }
+  for (const [attribute, name = ""] of code.matchAll(/\b[rp]\d*[._]\w+\.(\w+)/g)) {
+    if (name in String.prototype) continue;
+    return `reads ${shown(attribute.replace("_", "."))}, but names have no attributes`;
+  }
+  return (expression.match(LITERAL) ?? [])
+    .map((literal) => problemOfPattern(expression, literal.slice(1, -1)))
+    .find((problem) => problem !== undefined);
+}
+
+/**
+ * Returns why Casbin would never finish matching a pattern, or undefined. It replaces placeholders
+ * (`/:id`, `/{id}`) in a loop until none is left, and one without a name or an end (`/:`, `/{id`)
+ * stays: the event loop would be blocked forever.
+ */
+export function problemOfPattern(expression: string, pattern: string): string | undefined {
+  for (const [functions, start, whole] of PLACEHOLDERS) {
+    if (!functions.test(expression)) continue;
+    let rest = pattern;
+    while (rest.includes(start)) {
+      const next = rest.replace(whole, `$1${REPLACEMENT}$2`);
+      if (next === rest) return `has an incomplete placeholder in the pattern ${shown(pattern)}`;
+      rest = next;
+    }
+  }
+  return undefined;
+}
+
+/** Whether a matcher uses a field of the policy in one place only, and that is one of these. */
+export function isOnlyUsedIn(matcher: string, field: string, places: readonly string[]): boolean {
+  const uses = matcher.match(/\w+/g)?.filter((name) => name === field) ?? [];
+  return uses.length === 1 && places.some((place) => matcher.includes(place));
+}
+
+/** Whether a part of the request is only matched with patterns, and compared in no other way. */
+export function isOnlyMatchedByPattern(matcher: string, part: string): boolean {
+  const calls = matcher.match(/\b(?:key|regex|glob)\w*\([^()]*\)/g) ?? [];
+  const others = calls.reduce((rest, call) => rest.replace(call, ""), matcher);
+  return calls.some((call) => call.includes(part)) && !others.includes(part);
+}

@@ -1,0 +1,82 @@
+import { shown } from "../shown.ts";
+import { isOnlyUsedIn, problemOfExpression, problemOfPattern } from "./expressions.ts";
+import { roleFieldsOf } from "./model.ts";
+import type { PolicyModel } from "./model.ts";
+
+export type Action = "produce" | "consume" | "monitor" | "administer";
+
+export const ACTIONS: readonly Action[] = ["produce", "consume", "monitor", "administer"];
+const EFFECTS = ["allow", "deny"] as const;
+
+/** Returns why a field of a policy line cannot be used, or undefined if it can. */
+export type FieldCheck = (field: string) => string | undefined;
+
+/**
+ * The word that each kind of line begins with (`p`, `g`), and one check for each field after it.
+ */
+export function fieldChecksOf(model: PolicyModel): ReadonlyMap<string, readonly FieldCheck[]> {
+  const checks = new Map<string, readonly FieldCheck[]>();
+  for (const [name, { tokens }] of model.casbin.model.get("p") ?? []) {
+    const checkOf = name === "p" ? checkOfField : checkOfUnusedField;
+    checks.set(
+      name,
+      tokens.map((token) => checkOf(model, token)),
+    );
+  }
+  for (const [name, { value }] of model.casbin.model.get("g") ?? []) {
+    checks.set(name, Array<FieldCheck>(roleFieldsOf(value)).fill(acceptAll));
+  }
+  return checks;
+}
+
+/**
+ * The places of the fields in which `*` is a name like any other. Casbin's functions, such as
+ * `keyMatch`, would take it for every name.
+ */
+export function nameFieldsOf({ casbin, request, fields, matcher }: PolicyModel): number[] {
+  const roles = [...(casbin.model.get("g")?.keys() ?? [])];
+  const [subject, object] = request;
+  const isName = (field: string): boolean => {
+    const places = [subject, object].flatMap((part) => [
+      ...equations(part, field),
+      ...roles.map((role) => `${role}(${part},${field}`),
+    ]);
+    return isOnlyUsedIn(matcher, field, places);
+  };
+  return [...fields.keys()].filter((at) => isName(fields[at] ?? ""));
+}
+
+function checkOfField(model: PolicyModel, field: string): FieldCheck {
+  const { matcher, functions, request, order } = model;
+  if (field === "p_eft") return oneOf("effect", EFFECTS);
+  if (field === "p_priority" && order !== "none") return checkPriority;
+  if (isOnlyUsedIn(matcher, field, equations(request[2], field))) return oneOf("action", ACTIONS);
+  if (matcher.includes(`eval(${field})`)) return (rule) => problemOfExpression(rule, functions);
+  return (pattern) => problemOfPattern(matcher, pattern);
+}
+
+/**
+ * Casbin evaluates only lines of `p` unless the program asks for others, which a server does not.
+ */
+function checkOfUnusedField(_model: PolicyModel, field: string): FieldCheck {
+  if (!field.endsWith("_eft")) return acceptAll;
+  return (effect) => (effect === "deny" ? "denies, but only lines of p are evaluated" : undefined);
+}
+
+const acceptAll: FieldCheck = () => undefined;
+
+/** Casbin reads priorities with `parseInt`. One that is not a number leaves the order undefined. */
+const checkPriority: FieldCheck = (field) =>
+  /^-?\d{1,15}$/.test(field) ? undefined : `has the priority ${shown(field)}, not an integer`;
+
+function oneOf(what: string, known: readonly string[]): FieldCheck {
+  const list = known.join(", ");
+  return (field) =>
+    known.includes(field)
+      ? undefined
+      : `has the unknown ${what} ${shown(field)}; there are ${list}`;
+}
+
+function equations(part: string, field: string): string[] {
+  return [`${part}==${field}`, `${field}==${part}`];
+}

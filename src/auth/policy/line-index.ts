@@ -1,0 +1,143 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import * as limits from "../limits.ts";
+import type { Action } from "./fields.ts";
+import type { PolicyModel } from "./model.ts";
+import { alternativesOf } from "./terms.ts";
+import type { Term } from "./terms.ts";
+
+/** A subject, an object and an action. */
+export type Request = readonly [subject: string, object: string, action: Action];
+/** The fields of a `p` line. */
+export type Line = string[];
+
+const OBJECT = 1;
+
+/** Lines by what a request must have to match them. */
+interface Table {
+  readonly terms: readonly Term[];
+  readonly places: Map<string, number[]>;
+}
+
+/**
+ * Finds the few lines that can match a request, because Casbin takes microseconds for each line
+ * that it evaluates. Whether a line does match, and what follows from it, remains Casbin's
+ * decision.
+ */
+export class LineIndex {
+  readonly #lines: readonly Line[];
+  readonly #tables: readonly Table[] | undefined;
+  /** Subjects that the matcher itself names: every line can match them. */
+  readonly #named: ReadonlySet<string>;
+  /** By role definition and name: the roles that the name has directly. */
+  readonly #roles = new Map<string, string[]>();
+
+  private constructor(lines: readonly Line[], model: PolicyModel, ignoresObject: boolean) {
+    const alternatives = alternativesOf(model) ?? [];
+    const isUsed = ({ part }: Term): boolean => !ignoresObject || part !== OBJECT;
+    this.#lines = lines;
+    this.#tables =
+      alternatives.length === 0
+        ? undefined
+        : alternatives.flatMap((each) =>
+            "terms" in each ? [tableOf(each.terms.filter(isUsed))] : [],
+          );
+    this.#named = new Set(
+      alternatives.flatMap((each) => ("subject" in each ? [each.subject] : [])),
+    );
+  }
+
+  /**
+   * The lines must be in the order in which Casbin evaluates them. With `ignoresObject`, the index
+   * finds the lines of a subject and an action for all objects.
+   */
+  static async build(
+    lines: readonly Line[],
+    model: PolicyModel,
+    ignoresObject = false,
+  ): Promise<LineIndex> {
+    const index = new LineIndex(lines, model, ignoresObject);
+    for (const table of index.#tables ?? []) {
+      await inTurns(lines, (line, place) => addTo(table.places, keyOf(line, table.terms), place));
+    }
+    for (const [definition, { policy }] of model.casbin.model.get("g") ?? []) {
+      await inTurns(policy, ([name = "", role = ""]) =>
+        addTo(index.#roles, `${definition} ${name}`, role),
+      );
+    }
+    return index;
+  }
+
+  /**
+   * All lines that match the request, in their order, and perhaps others. Never none if there are
+   * any.
+   */
+  candidates(request: Request): readonly Line[] {
+    if (this.#tables === undefined || this.#named.has(request[0])) return this.#lines;
+    const places = new Set<number>();
+    for (const { terms, places: known } of this.#tables) {
+      for (const key of this.#keysOf(request, terms)) {
+        for (const place of known.get(key) ?? []) places.add(place);
+      }
+    }
+    // Casbin evaluates an empty policy in another way than one without a match.
+    if (places.size === 0) return this.#lines.slice(0, 1);
+    return [...places].sort((a, b) => a - b).map((place) => this.#lines[place] as Line);
+  }
+
+  #keysOf(request: Request, terms: readonly Term[]): string[] {
+    let keys = [""];
+    for (const { part, by } of terms) {
+      const value = request[part] as string;
+      const values =
+        by === "==" ? [value] : by === "keyMatch" ? prefixesOf(value) : this.#rolesOf(by, value);
+      keys = keys.flatMap((key) => values.map((each) => `${key}${each}\n`));
+    }
+    return keys;
+  }
+
+  /** The name itself, and all roles that it has directly or through others. */
+  #rolesOf(definition: string, name: string): string[] {
+    const found = new Set([name]);
+    for (const each of found) {
+      for (const role of this.#roles.get(`${definition} ${each}`) ?? []) found.add(role);
+    }
+    return [...found];
+  }
+}
+
+/** Does something for each line, for some thousands in several turns of the event loop. */
+async function inTurns(
+  lines: readonly Line[],
+  work: (line: Line, place: number) => void,
+): Promise<void> {
+  for (const [place, line] of lines.entries()) {
+    work(line, place);
+    if ((place + 1) % limits.policyLinesPerTurn === 0) await nextTurn();
+  }
+}
+
+function addTo<T>(lists: Map<string, T[]>, key: string, value: T): void {
+  const known = lists.get(key);
+  if (known === undefined) lists.set(key, [value]);
+  else known.push(value);
+}
+
+/** Of the terms with several keys for a request, one is enough. It bounds the number of keys. */
+function tableOf(terms: readonly Term[]): Table {
+  const equations = terms.filter(({ by }) => by === "==");
+  const others = terms.filter(({ by }) => by !== "==");
+  return { terms: [...equations, ...others.slice(0, 1)], places: new Map() };
+}
+
+/** `keyMatch` compares what stands before the first star. */
+function keyOf(line: Line, terms: readonly Term[]): string {
+  const parts = terms.map(({ field, by }) => {
+    const value = line[field] ?? "";
+    return by === "keyMatch" ? (value.split("*", 1)[0] ?? "") : value;
+  });
+  return parts.map((part) => `${part}\n`).join("");
+}
+
+function prefixesOf(value: string): string[] {
+  return Array.from({ length: value.length + 1 }, (_, end) => value.slice(0, end));
+}

@@ -1,0 +1,116 @@
+import type { PolicyModel } from "./model.ts";
+
+/** A condition of the matcher that ties a part of the request to one field of a line. */
+export interface Term {
+  /** 0: subject, 1: object, 2: action. */
+  readonly part: number;
+  readonly field: number;
+  /** `==`, `keyMatch`, or the name of a role definition. */
+  readonly by: string;
+}
+
+/** One side of an `||` in the matcher. */
+export type Alternative =
+  /** Only lines that meet all terms can match. There is at least one. */
+  | { readonly terms: readonly Term[] }
+  /** Every line matches, but only for this subject. */
+  | { readonly subject: string };
+
+/** What the matcher would need another parser for. Casbin gives `in` the precedence of `||`. */
+const UNSUPPORTED = /[\\?]|\bin\b|\beval\(/;
+const LITERAL = /"[^"]*"|'[^']*'/g;
+
+/**
+ * Says which lines can match a request at all, or returns undefined if that can be any line. A
+ * condition that is not understood is left out: then more lines remain than can match, never fewer.
+ */
+export function alternativesOf(model: PolicyModel): Alternative[] | undefined {
+  const matcher = model.casbin.model.get("m")?.get("m")?.value ?? "";
+  if (UNSUPPORTED.test(matcher.replaceAll(LITERAL, "''"))) return undefined;
+  const alternatives: Alternative[] = [];
+  for (const side of split(matcher, "||")) {
+    const alternative = alternativeOf(side, model);
+    if (alternative === undefined) return undefined;
+    alternatives.push(alternative);
+  }
+  return alternatives;
+}
+
+/**
+ * The matcher as alternatives (`||`) of conditions (`&&`), without white space. One alternative
+ * without a condition where that would need another parser.
+ */
+export function splitMatcher(model: PolicyModel): string[][] {
+  const matcher = model.casbin.model.get("m")?.get("m")?.value ?? "";
+  if (/[\\?]|\bin\b/.test(matcher.replaceAll(LITERAL, "''"))) return [[]];
+  return split(matcher, "||").map((side) =>
+    split(side, "&&").map((condition) => unwrap(condition).replaceAll(/\s/g, "")),
+  );
+}
+
+function alternativeOf(side: string, model: PolicyModel): Alternative | undefined {
+  const conditions = split(side, "&&");
+  for (const condition of conditions) {
+    const [, part, , subject] = /^\s*(\w+)\s*==\s*(["'])([^"']*)\2\s*$/.exec(condition) ?? [];
+    if (part === model.request[0] && subject !== undefined) return { subject };
+  }
+  const terms = conditions
+    .map((condition) => termOf(condition.replaceAll(/\s/g, ""), model))
+    .filter((term) => term !== undefined);
+  return terms.length === 0 ? undefined : { terms };
+}
+
+function termOf(condition: string, { casbin, request, fields }: PolicyModel): Term | undefined {
+  const [, left = "", right = ""] = /^(\w+)==(\w+)$/.exec(condition) ?? [];
+  const [, by = "==", first = left, second = right] =
+    /^(\w+)\((\w+),(\w+)(?:,\w+)?\)$/.exec(condition) ?? [];
+  const isKnown = by === "==" || by === "keyMatch" || casbin.model.get("g")?.has(by) === true;
+  if (!isKnown) return undefined;
+  const isTurned = by === "==" && request.includes(second);
+  const [part, field] = isTurned ? [second, first] : [first, second];
+  const term = { part: request.indexOf(part), field: fields.indexOf(field), by };
+  return term.part === -1 || term.field === -1 ? undefined : term;
+}
+
+/** Splits an expression at an operator that stands outside of parentheses and literals. */
+function split(expression: string, operator: "||" | "&&"): string[] {
+  const code = unwrap(expression);
+  const parts: string[] = [];
+  let start = 0;
+  walk(code, (at, depth) => {
+    if (depth === 0 && code.startsWith(operator, at)) {
+      parts.push(code.slice(start, at));
+      start = at + operator.length;
+    }
+  });
+  return [...parts, code.slice(start)];
+}
+
+/** Takes off parentheses around the whole expression. */
+function unwrap(expression: string): string {
+  const code = expression.trim();
+  let isWrapped = code.startsWith("(");
+  walk(code, (at, depth) => {
+    if (depth === 0 && at > 0 && at < code.length - 1) isWrapped = false;
+  });
+  return isWrapped ? unwrap(code.slice(1, -1)) : code;
+}
+
+/**
+ * Visits each character outside of literals, with the number of parentheses that are open after it.
+ */
+function walk(code: string, visit: (at: number, depth: number) => void): void {
+  let quote = "";
+  let depth = 0;
+  for (let at = 0; at < code.length; at++) {
+    const char = code.charAt(at);
+    if (quote !== "") {
+      if (char === quote) quote = "";
+      continue;
+    }
+    if (char === '"' || char === "'") quote = char;
+    else if ("([".includes(char)) depth += 1;
+    else if (")]".includes(char)) depth -= 1;
+    visit(at, depth);
+  }
+}

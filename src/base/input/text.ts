@@ -1,0 +1,218 @@
+/**
+ * Decodes text from users. It may be UTF-8 with or without a byte-order mark, or UTF-16 with one
+ * (the Unicode Standard, section 23.8). Anything else is refused with the reason, because a guess
+ * could store or apply something different from what an editor shows.
+ */
+import { ProglogError } from "../errors.ts";
+import type { ErrorCode } from "../errors.ts";
+import { getUtf8, isUtf8 } from "../utf8.ts";
+
+/** The error code depends on the source: a request or input, or a configuration file. */
+export type TextErrorCode = Extract<ErrorCode, "INVALID_ARGUMENT" | "CONFIGURATION">;
+
+/** Enough bytes to recognise every mark, or two characters of UTF-16 without one. */
+const START_BYTES = 4;
+const SNIFFED_BYTES = 64;
+const NEWLINE = 0x0a;
+const RETURN = 0x0d;
+/** Node's types declare only the value. */
+type Decoder = InstanceType<typeof TextDecoder>;
+
+const NOTHING: Uint8Array = new Uint8Array(0);
+
+/**
+ * Converts a text in chunks to UTF-8 without a byte-order mark. UTF-8 chunks are returned unchanged
+ * and unchecked, because lines may contain any bytes. `push` and `end` throw for UTF-16 without a
+ * mark, UTF-32, and invalid UTF-16.
+ */
+export class TextBytes {
+  readonly #name: string;
+  readonly #code: TextErrorCode;
+  /** Bytes kept until the encoding is known; undefined afterwards. */
+  #start: Uint8Array | undefined = NOTHING;
+  #utf16: Decoder | undefined;
+
+  /** `name` starts the error message, for example "standard input", "the body", or a file path. */
+  constructor(name: string, code: TextErrorCode = "INVALID_ARGUMENT") {
+    this.#name = name;
+    this.#code = code;
+  }
+
+  /** Converts a chunk. The result may be empty; the text then follows with a later call. */
+  push(chunk: Uint8Array): Uint8Array {
+    if (this.#start === undefined) return this.#utf8(chunk, true);
+    const start = this.#start.length === 0 ? chunk : joined(this.#start, chunk);
+    // A short line is returned at once, because an interactive user may type nothing else for now.
+    const isLine = start.includes(NEWLINE) && !start.includes(0);
+    if (start.length < START_BYTES && !isLine) {
+      this.#start = start.slice();
+      return NOTHING;
+    }
+    return this.#begin(start);
+  }
+
+  /** Returns the remaining text. */
+  end(): Uint8Array {
+    const start = this.#start === undefined ? NOTHING : this.#begin(this.#start);
+    return this.#utf16 === undefined ? start : joined(start, this.#utf8(NOTHING, false));
+  }
+
+  #begin(start: Uint8Array): Uint8Array {
+    this.#start = undefined;
+    const [a, b, c, d] = start;
+    if (a === 0xef && b === 0xbb && c === 0xbf) return start.subarray(3);
+    const isLittle = a === 0xff && b === 0xfe;
+    const isBig = a === 0xfe && b === 0xff;
+    if ((isLittle && c === 0 && d === 0) || (a === 0 && b === 0 && c === 0xfe && d === 0xff)) {
+      throw this.#refused("is UTF-32");
+    }
+    if (isLittle || isBig) {
+      const encoding = isLittle ? "utf-16le" : "utf-16be";
+      this.#utf16 = new TextDecoder(encoding, { fatal: true });
+    } else if (isUnmarkedUtf16(start)) {
+      throw this.#refused("is UTF-16 without a byte-order mark");
+    }
+    return this.#utf8(start, true);
+  }
+
+  #utf8(chunk: Uint8Array, stream: boolean): Uint8Array {
+    if (this.#utf16 === undefined) return chunk;
+    try {
+      return new TextEncoder().encode(this.#utf16.decode(chunk, { stream }));
+    } catch (cause) {
+      throw this.#refused(
+        "starts with the byte-order mark of UTF-16, but is not valid UTF-16",
+        cause,
+      );
+    }
+  }
+
+  #refused(what: string, cause?: unknown): ProglogError {
+    return new ProglogError(this.#code, `${this.#name} ${what}: save it as UTF-8`, { cause });
+  }
+}
+
+/** Converts a stream. */
+export async function* textChunks(
+  chunks: AsyncIterable<Uint8Array>,
+  name: string,
+): AsyncGenerator<Uint8Array, void, undefined> {
+  const text = new TextBytes(name);
+  for await (const chunk of chunks) {
+    const part = text.push(chunk);
+    if (part.length > 0) yield part;
+  }
+  const rest = text.end();
+  if (rest.length > 0) yield rest;
+}
+
+/** Converts a complete text. */
+export function textBytes(bytes: Uint8Array, name: string, code?: TextErrorCode): Uint8Array {
+  const text = new TextBytes(name, code);
+  const start = text.push(bytes);
+  const rest = text.end();
+  return rest.length === 0 ? start : joined(start, rest);
+}
+
+/**
+ * Decodes a small file and normalises its line endings to newlines. Also throws for invalid UTF-8
+ * and for NUL bytes; the message contains the line number.
+ */
+export function decodeText(bytes: Uint8Array, name: string, code?: TextErrorCode): string {
+  const utf8 = textBytes(bytes, name, code);
+  const problem = notText(utf8);
+  if (problem !== undefined) {
+    throw new ProglogError(code ?? "INVALID_ARGUMENT", `${name} ${problem}`);
+  }
+  const lines = withoutReturns(utf8);
+  return getUtf8(lines, 0, lines.length);
+}
+
+/**
+ * Normalises line endings. Works on bytes, because replacing half a million of them in a string
+ * takes 0.2 s.
+ */
+function withoutReturns(bytes: Uint8Array): Uint8Array {
+  if (!bytes.includes(RETURN)) return bytes;
+  const lines = new Uint8Array(bytes.length);
+  let length = 0;
+  for (let at = 0; at < bytes.length; at++) {
+    const byte = bytes[at] as number;
+    if (byte !== RETURN) lines[length++] = byte;
+    else if (bytes[at + 1] !== NEWLINE) lines[length++] = NEWLINE;
+  }
+  return lines.subarray(0, length);
+}
+
+/** The reason why bytes are not UTF-8 text, with the line number; undefined if they are. */
+function notText(bytes: Uint8Array): string | undefined {
+  const nul = bytes.indexOf(0);
+  if (nul >= 0) return `is not a text file: line ${lineAt(bytes, nul)} has a NUL byte`;
+  if (isUtf8(bytes, 0, bytes.length)) return undefined;
+  return `is not UTF-8 (line ${lineAt(bytes, validBytes(bytes))}): save it as UTF-8`;
+}
+
+/**
+ * The number of bytes before the first invalid one. The binary search decodes each byte about
+ * twice.
+ */
+function validBytes(bytes: Uint8Array): number {
+  let valid = 0;
+  let invalid = bytes.length;
+  while (invalid - valid > 1) {
+    const middle = (valid + invalid) >> 1;
+    // Start at the last character, which may still be incomplete.
+    let start = Math.max(0, valid - 1);
+    while (start > 0 && isContinuation(bytes[start] as number)) start -= 1;
+    if (isBeginning(bytes.subarray(start, middle))) valid = middle;
+    else invalid = middle;
+  }
+  return valid;
+}
+
+function isContinuation(byte: number): boolean {
+  return (byte & 0xc0) === 0x80;
+}
+
+/** Whether the bytes are valid UTF-8, except for an incomplete last character. */
+function isBeginning(bytes: Uint8Array): boolean {
+  try {
+    new TextDecoder("utf-8", { fatal: true }).decode(bytes, { stream: true });
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function lineAt(bytes: Uint8Array, end: number): number {
+  let line = 1;
+  for (let at = 0; at < end; at++) if (bytes[at] === NEWLINE) line += 1;
+  return line;
+}
+
+/**
+ * Detects Latin text in UTF-16, in which every other byte is 0. Other data rarely looks like this.
+ */
+function isUnmarkedUtf16(bytes: Uint8Array): boolean {
+  const length = Math.min(bytes.length, SNIFFED_BYTES) & ~1;
+  if (length < START_BYTES) return false;
+  return [0, 1].some((high) => {
+    for (let at = 0; at < length; at += 2) {
+      if (bytes[at + high] !== 0 || !isLatin(bytes[at + 1 - high] as number)) return false;
+    }
+    return true;
+  });
+}
+
+function isLatin(byte: number): boolean {
+  const isSpace = byte === 0x09 || byte === NEWLINE || byte === 0x0d;
+  return isSpace || (byte >= 0x20 && byte < 0x7f) || byte >= 0xa0;
+}
+
+function joined(a: Uint8Array, b: Uint8Array): Uint8Array {
+  if (a.length === 0) return b;
+  const both = new Uint8Array(a.length + b.length);
+  both.set(a);
+  both.set(b, a.length);
+  return both;
+}

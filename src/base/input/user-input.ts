@@ -1,0 +1,83 @@
+/**
+ * Interprets values that users type. `docker --env-file` keeps quotes, spaces and carriage returns,
+ * YAML argument lists keep quotes, and only a shell replaces `~` and variables. Used literally,
+ * such a path would name a different folder.
+ */
+import { ProglogError } from "../errors.ts";
+
+/** Removes surrounding white space and quotes. */
+export function asMeant(typed: string): string {
+  const text = typed.trim();
+  const [, quote = "", inner = ""] = /^(["'])(.*)\1$/s.exec(text) ?? [];
+  // `"a","b"` is a list whose elements have their own quotes.
+  return quote === "" || inner.includes(quote) ? text : inner;
+}
+
+/** Access to the file system. */
+interface Places {
+  /** The user's home directory. May throw or return an empty string if there is none. */
+  readonly home: () => string;
+  readonly exists: (path: string) => boolean;
+}
+
+/** Variables in the notation of shells, Kubernetes and Windows. */
+const VARIABLE = /\$\{\w+\}|\$\(\w+\)|(?:^|[\\/])\$[A-Za-z_]\w*|%\w+%/;
+const CONTROL = /\p{Cc}/u;
+
+/**
+ * Interprets a path like `asMeant`, and replaces `~/` by the home directory. A path that exists
+ * exactly as typed is kept. Throws `CONFIGURATION` for text that cannot be a path.
+ */
+export function pathAsMeant(typed: string, { home, exists }: Places): string {
+  // The message must not contain the key.
+  if (typed.includes("-----BEGIN")) throw refused("this is the text of a PEM file: give its path");
+  if (typed === "" || exists(typed)) return typed;
+  const path = asMeant(typed);
+  const [variable] = VARIABLE.exec(path) ?? [];
+  if (variable !== undefined) {
+    const name = variable.replace(/^[\\/]/, "");
+    throw refused(
+      `${JSON.stringify(path)} has ${name}, which only a shell replaces; write the full path`,
+    );
+  }
+  if (CONTROL.test(path)) throw refused(`${JSON.stringify(path)} has a control character`);
+  if (!/^~(?:[\\/]|$)/.test(path)) return path;
+  const folder = homeOf(home);
+  if (folder === "") throw refused(`${JSON.stringify(path)}: this user has no home directory`);
+  return `${folder}${path.slice(1)}`;
+}
+
+function homeOf(home: () => string): string {
+  try {
+    return home();
+  } catch {
+    return "";
+  }
+}
+
+function refused(sentence: string): ProglogError {
+  return new ProglogError("CONFIGURATION", sentence);
+}
+
+const MOMENT =
+  /^(\d{4}-\d\d-\d\d)(?:[T ](\d\d:\d\d)(?::(\d\d)(?:\.(\d{1,9}))?)?(?:(Z)|([+-]\d\d):?(\d\d))?)?$/i;
+
+/**
+ * Parses a date with an optional time (RFC 3339) and returns milliseconds since 1970. The default
+ * time is 00:00, and the default zone is UTC on every machine. Returns undefined for anything else,
+ * including days that do not exist: `Date.parse` would treat 30 February as 2 March.
+ */
+export function parseMoment(text: string): number | undefined {
+  const match = MOMENT.exec(text);
+  if (match === null) return undefined;
+  const [, day = "", time = "00:00", seconds = "00", fraction = "0", , hours, minutes = "00"] =
+    match;
+  const local = `${day}T${time}:${seconds}`;
+  const localMs = Date.parse(`${local}Z`);
+  // A day or hour that does not exist gives a different text when it is formatted again.
+  if (Number.isNaN(localMs) || new Date(localMs).toISOString().slice(0, 19) !== local)
+    return undefined;
+  const zone = hours === undefined ? "Z" : `${hours}:${minutes}`;
+  const moment = Date.parse(`${local}.${fraction.slice(0, 3).padEnd(3, "0")}${zone}`);
+  return Number.isNaN(moment) ? undefined : moment;
+}

@@ -1,0 +1,115 @@
+import type { ProglogError } from "../errors.ts";
+import type { Span } from "../observer.ts";
+import type { TopicPartition } from "../topic.ts";
+import type { RecordHeader } from "./batch.ts";
+
+/** Identifies an append of an idempotent producer, so that a repetition is recognised. */
+export interface ProducerStamp {
+  readonly id: number;
+  readonly epoch: number;
+  /** The sequence of the first record; 0..2^31−1, wrapping to 0. */
+  readonly sequence: number;
+}
+
+export interface ProducerIdentity {
+  readonly id: number;
+  readonly epoch: number;
+}
+
+/**
+ * Shared by appends that must keep their order, such as those of a client stream. After one has
+ * failed, later ones are refused, so that a client can send them again in order without gaps.
+ */
+export interface AppendStream {
+  /** The error of the first failed append. */
+  failed?: ProglogError | undefined;
+  /** The reason why no more appends are accepted. Earlier accepted ones may still succeed. */
+  closed?: ProglogError | undefined;
+}
+
+/** The client that appends. Used for producers and to forward the append. */
+export interface AppendOrigin {
+  /**
+   * The subject in the access list. It has permission to append, and its producers belong to it.
+   */
+  readonly subject: string;
+  /** The client's deadline in milliseconds since 1970; undefined if there is none. */
+  readonly deadlineMs: number | undefined;
+  /**
+   * Identifies the client's connection if it can carry several appends at once. Their order is
+   * kept.
+   */
+  readonly connection?: string | undefined;
+}
+
+/** The partition of a topic that gets an append. */
+export interface AppendTarget extends TopicPartition {
+  /** Create the topic, with one partition and no settings, if it does not exist. */
+  readonly create?: boolean | undefined;
+}
+
+/** One batch of an atomic append to several topics. */
+export interface TargetedBatch {
+  readonly to: AppendTarget;
+  /** A RecordBatch (magic 2) without a producer stamp. */
+  readonly batch: Uint8Array;
+  readonly expectedOffset?: number | undefined;
+}
+
+export interface AppendOptions {
+  /** Default: the topic `default`. */
+  readonly to?: AppendTarget | undefined;
+  readonly stamp?: ProducerStamp | undefined;
+  /**
+   * Kafka's rule for producers: one that the log does not know is accepted with its epoch and
+   * sequence, and so is a higher epoch that begins with sequence 0. Otherwise these are
+   * `UNKNOWN_PRODUCER`. Such an append is never forwarded: another server than the leader rejects it
+   * with `NOT_LEADER`.
+   */
+  readonly adoptsProducer?: boolean | undefined;
+  /** Appends only at this offset; fails with `OFFSET_MISMATCH` otherwise. */
+  readonly expectedOffset?: number | undefined;
+  /** The stream that contains this append. */
+  readonly stream?: AppendStream | undefined;
+  /** Stops waiting. The append itself may still succeed. */
+  readonly signal?: AbortSignal | undefined;
+  /** The span of the call, if it is traced. */
+  readonly span?: Span | undefined;
+  readonly origin?: AppendOrigin | undefined;
+}
+
+export interface AppendAnswer {
+  readonly baseOffset: number;
+  readonly recordCount: number;
+  readonly term: number;
+  /**
+   * For a single record: its timestamp in the log, in milliseconds since 1970. For a batch: when it
+   * was appended.
+   */
+  readonly timestampMs: number;
+  /** Whether the stamp was appended before. The offset is then that of the first attempt. */
+  readonly duplicate: boolean;
+  /** The epoch of the topic; undefined for `default`. */
+  readonly topicEpoch?: number | undefined;
+}
+
+/** A batch of an append to several topics. */
+export interface AppendedBatch {
+  /** The offset of its first record. */
+  readonly baseOffset: number;
+  readonly topicEpoch: number;
+}
+
+/**
+ * A record to append. Only `value` is required. `Bytes` is the type of keys and values: the client
+ * accepts `string | Uint8Array` and stores strings as UTF-8.
+ */
+export interface RecordInput<Bytes = Uint8Array> {
+  /** Null is stored as null, which is different from an empty value. */
+  readonly value: Bytes | null;
+  readonly key?: Bytes | null | undefined;
+  /** A list of `{ key, value }`. The same key may occur several times. */
+  readonly headers?: readonly RecordHeader<Bytes>[] | undefined;
+  /** Milliseconds since 1970. If undefined or 0, the server's clock is used. */
+  readonly timestampMs?: number | undefined;
+}

@@ -1,0 +1,242 @@
+import { concatBytes } from "../bytes.ts";
+import { ProglogError } from "../errors.ts";
+import { batchBytesMax, batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
+import { isUtf8 } from "../utf8.ts";
+import { RecordCursor } from "./batch-read.ts";
+import type { ReadBatchOptions } from "./batch-read.ts";
+import { correctNewestTime } from "./batch-time.ts";
+import {
+  BATCH_ATTRIBUTES,
+  BATCH_CRC_START,
+  BATCH_MAGIC,
+  BATCH_PREFIX_BYTES,
+  corrupt,
+  isEmptiedBatch,
+  readBatchHeader,
+  recordTooLarge,
+  tooManyHeaders,
+} from "./batch.ts";
+import type { BatchHeader } from "./batch.ts";
+import { crc32c } from "./crc32c.ts";
+
+/**
+ * Checks that `bytes` are exactly one valid batch: length, magic, CRC-32C, attributes, counts,
+ * deltas 0…n−1, complete records, and sizes within the limits. Throws `CORRUPT_BATCH`,
+ * `UNSUPPORTED_COMPRESSION`, `BATCH_TOO_LARGE`, `RECORD_TOO_LARGE` or `INVALID_ARGUMENT`. Base
+ * offset and leader epoch are not checked, because the leader overwrites them.
+ */
+export function validateBatch(bytes: Uint8Array, options: ReadBatchOptions = {}): BatchHeader {
+  const header = validateBatchHeader(bytes);
+  const cursor = new RecordCursor(options);
+  cursor.open(bytes);
+  while (cursor.next()) checkRecordAt(cursor);
+  return header;
+}
+
+/** Validates a batch without compression like `validateBatch`, and corrects its newest time. */
+export function admitBatch(bytes: Uint8Array): BatchHeader {
+  const header = validateBatchHeader(bytes);
+  const cursor = new RecordCursor();
+  cursor.open(bytes);
+  let newestMs = -Infinity;
+  while (cursor.next()) {
+    checkRecordAt(cursor);
+    if (cursor.timestampMs > newestMs) newestMs = cursor.timestampMs;
+  }
+  correctNewestTime(bytes, header, newestMs);
+  return header;
+}
+
+/** The checks of `validateBatch` that do not need the records, and therefore no decompression. */
+export function validateBatchHeader(bytes: Uint8Array): BatchHeader {
+  if (bytes.length > batchBytesMax) {
+    throw new ProglogError(
+      "BATCH_TOO_LARGE",
+      `a batch has ${bytes.length} bytes; at most ${batchBytesMax} are allowed`,
+      { details: { bytes: String(bytes.length), bytesMax: String(batchBytesMax) } },
+    );
+  }
+  const header = readBatchHeader(bytes);
+  checkEnvelope(bytes, header);
+  checkAttributes(header.attributes);
+  checkCounts(header);
+  checkNumbers(header);
+  // The log would take it for a batch whose records were removed.
+  if (isEmptiedBatch(bytes)) throw corrupt("a batch has no bytes after its header");
+  return header;
+}
+
+function checkEnvelope(bytes: Uint8Array, header: BatchHeader): void {
+  const size = BATCH_PREFIX_BYTES + header.batchLength;
+  if (size !== bytes.length) {
+    throw corrupt(`a batch has ${bytes.length} bytes, but its header says ${size}`);
+  }
+  if (header.magic !== BATCH_MAGIC) {
+    throw corrupt(`a batch has magic ${header.magic}; only ${BATCH_MAGIC} is supported`);
+  }
+  checkBatchChecksum(bytes, header);
+}
+
+/** Throws `CORRUPT_BATCH` if the checksum of a batch is wrong. */
+export function checkBatchChecksum(bytes: Uint8Array, header: BatchHeader): void {
+  const crc = crc32c(bytes, BATCH_CRC_START);
+  if (crc === header.crc) return;
+  throw corrupt(`a batch has a wrong checksum: ${hex(crc)} instead of ${hex(header.crc)}`);
+}
+
+function checkAttributes(attributes: number): void {
+  if ((attributes & BATCH_ATTRIBUTES.transactional) !== 0) {
+    throw invalid("a batch is transactional, but transactions are not supported");
+  }
+  if ((attributes & BATCH_ATTRIBUTES.control) !== 0) {
+    throw invalid("a batch is a control batch; clients cannot write control batches");
+  }
+  if ((attributes & ~BATCH_ATTRIBUTES.knownMask) !== 0) {
+    throw invalid(`a batch has unknown attributes (${hex(attributes & 0xffff)})`);
+  }
+}
+
+function checkCounts(header: BatchHeader): void {
+  const { recordCount, lastOffsetDelta } = header;
+  if (recordCount < 1) throw invalid(`a batch has ${recordCount} records; it needs at least one`);
+  if (recordCount !== lastOffsetDelta + 1) {
+    throw corrupt(
+      `a batch has ${recordCount} records, but the last offset delta is ${lastOffsetDelta}`,
+    );
+  }
+  if (recordCount > batchRecordsMax) {
+    throw new ProglogError(
+      "BATCH_TOO_LARGE",
+      `a batch has ${recordCount} records; at most ${batchRecordsMax} are allowed`,
+    );
+  }
+}
+
+/** 64-bit fields must be safe integers. */
+function checkNumbers(header: BatchHeader): void {
+  const { baseTimestamp, maxTimestamp, producerId, producerEpoch, baseSequence } = header;
+  if (!Number.isSafeInteger(baseTimestamp) || !Number.isSafeInteger(maxTimestamp)) {
+    throw invalid("a batch has a timestamp outside ±2^53 milliseconds");
+  }
+  const stamped = producerId >= 0;
+  if (stamped ? producerEpoch < 0 || baseSequence < 0 : producerId !== -1) {
+    throw invalid(
+      `a batch has an invalid producer stamp (id ${producerId}, epoch ${producerEpoch}, sequence ${baseSequence})`,
+    );
+  }
+  if (!Number.isSafeInteger(producerId)) throw invalid("a batch has a producer id beyond 2^53");
+}
+
+/** Checks the headers and the size of the cursor's current record. */
+function checkRecordAt(cursor: RecordCursor): void {
+  // For a null key or value, both positions are −1.
+  let size = cursor.keyEnd - cursor.keyStart + (cursor.valueEnd - cursor.valueStart);
+  if (cursor.headerCount > 0) size += checkHeaders(cursor);
+  if (size > recordBytesMax) throw recordTooLarge(size);
+}
+
+/** Checks the headers of the current record and returns their size in bytes. */
+function checkHeaders(cursor: RecordCursor): number {
+  if (cursor.headerCount > recordHeadersMax) {
+    throw tooManyHeaders(cursor.headerCount);
+  }
+  let size = 0;
+  cursor.forEachHeader((keyStart, keyEnd, valueStart, valueEnd) => {
+    if (!isUtf8(cursor.bytes, keyStart, keyEnd)) throw invalid("a header's key is not UTF-8");
+    size += keyEnd - keyStart + (valueEnd - valueStart);
+  });
+  return size;
+}
+
+function invalid(sentence: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", sentence);
+}
+
+function hex(value: number): string {
+  return `0x${value.toString(16)}`;
+}
+
+const VARINT_BYTES_MAX = 10;
+/**
+ * The maximum size of a record besides key, value and headers: the length fields of all headers,
+ * and its own fields.
+ */
+const RECORD_OVERHEAD_BYTES_MAX = VARINT_BYTES_MAX * (2 * recordHeadersMax + 8);
+
+/**
+ * Validates the records of a compressed batch during decompression, like `validateBatch`. It keeps
+ * only one record and one piece in memory, and an invalid record ends the decompression early.
+ */
+export class PiecewiseCheck {
+  readonly #cursor: RecordCursor = new RecordCursor();
+  readonly #visit: (cursor: RecordCursor) => void;
+  /** The start of the next record, in the received pieces. */
+  #parts: Uint8Array[] = [];
+  /** The bytes received since the start of the next record. */
+  #bytes = 0;
+  /** The number of bytes needed to continue. */
+  #neededBytes: number = VARINT_BYTES_MAX;
+
+  /**
+   * `header` must have been accepted by `validateBatchHeader`. `visit` is called for each validated
+   * record.
+   */
+  constructor(header: BatchHeader, visit: (cursor: RecordCursor) => void = () => undefined) {
+    this.#visit = visit;
+    this.#cursor.openInPieces(header);
+  }
+
+  /** Validates all records that end in this piece. Throws the errors of `validateBatch`. */
+  add(piece: Uint8Array): void {
+    this.#bytes += piece.length;
+    // For a record that is too large, only the first bytes are kept, because it may also be
+    // truncated.
+    if (!this.#isTooLarge) this.#parts.push(piece);
+    if (this.#bytes < this.#neededBytes) return;
+    if (this.#isTooLarge) throw recordTooLarge(this.#neededBytes);
+    this.#readOn();
+  }
+
+  /**
+   * Validates the rest after all pieces. Throws `CORRUPT_BATCH` for missing records or additional
+   * bytes.
+   */
+  end(): void {
+    const cursor = this.#cursor;
+    cursor.continueIn(joined(this.#parts));
+    while (cursor.next()) this.#checkAndVisit();
+  }
+
+  get #isTooLarge(): boolean {
+    return this.#neededBytes > recordBytesMax + RECORD_OVERHEAD_BYTES_MAX;
+  }
+
+  #checkAndVisit(): void {
+    checkRecordAt(this.#cursor);
+    this.#visit(this.#cursor);
+  }
+
+  #readOn(): void {
+    const cursor = this.#cursor;
+    const bytes = joined(this.#parts);
+    cursor.continueIn(bytes);
+    this.#neededBytes = VARINT_BYTES_MAX;
+    while (cursor.unreadBytes >= VARINT_BYTES_MAX) {
+      const size = cursor.nextRecordBytes;
+      if (size > cursor.unreadBytes) {
+        this.#neededBytes = size;
+        break;
+      }
+      // `next` refuses an invalid length and bytes after the last record.
+      if (cursor.next()) this.#checkAndVisit();
+    }
+    this.#bytes = cursor.unreadBytes;
+    this.#parts = [bytes.subarray(bytes.length - this.#bytes)];
+  }
+}
+
+/** Copies only if there is more than one part. */
+function joined(parts: readonly Uint8Array[]): Uint8Array {
+  const [first] = parts;
+  return parts.length === 1 && first !== undefined ? first : concatBytes(parts);
+}

@@ -1,0 +1,27 @@
+/** The times in the header of a batch that the log sets, as Kafka's broker does. */
+import { setInt64 } from "./batch-write.ts";
+import { BATCH_ATTRIBUTES, BATCH_CRC_START } from "./batch.ts";
+import type { BatchHeader } from "./batch.ts";
+import { crc32c } from "./crc32c.ts";
+
+/** Gives all records of a batch the time of their append, in place. */
+export function stampAppendTime(batch: Uint8Array, appendedAt: number): void {
+  writeTime(batch, appendedAt, BATCH_ATTRIBUTES.logAppendTime);
+}
+
+/** Corrects the newest time in the header, in place: some producers leave it out. */
+export function correctNewestTime(batch: Uint8Array, header: BatchHeader, newestMs: number): void {
+  if (header.maxTimestamp !== newestMs) writeTime(batch, newestMs, 0);
+}
+
+/** Whether the newest time in a header is before that of the first record, and so cannot be right. */
+export function lacksNewestTime({ attributes, baseTimestamp, maxTimestamp }: BatchHeader): boolean {
+  return (attributes & BATCH_ATTRIBUTES.logAppendTime) === 0 && maxTimestamp < baseTimestamp;
+}
+
+function writeTime(batch: Uint8Array, timeMs: number, addedAttributes: number): void {
+  const view = new DataView(batch.buffer, batch.byteOffset, batch.length);
+  view.setInt16(21, view.getInt16(21) | addedAttributes);
+  setInt64(view, 35, timeMs);
+  view.setUint32(17, crc32c(batch, BATCH_CRC_START));
+}

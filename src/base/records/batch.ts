@@ -1,0 +1,271 @@
+import { ProglogError } from "../errors.ts";
+import { recordBytesMax, recordHeadersMax } from "../limits.ts";
+
+/**
+ * Kafka's RecordBatch, magic 2: the content of a log entry, which is sent and served unchanged.
+ * Big-endian. The records follow as varint-framed fields, optionally compressed as one block.
+ *
+ * ```text
+ *  0 baseOffset i64 · 8 batchLength i32 · 12 partitionLeaderEpoch i32 · 16 magic i8 · 17 crc u32
+ * 21 attributes i16 · 23 lastOffsetDelta i32 · 27 baseTimestamp i64 · 35 maxTimestamp i64
+ * 43 producerId i64 · 51 producerEpoch i16 · 53 baseSequence i32 · 57 recordCount i32 · 61 records
+ * ```
+ *
+ * The CRC-32C covers everything from `attributes`, so the leader can write base offset and epoch
+ * without changing it. Source: Kafka's protocol guide, "Record Batch".
+ */
+export const BATCH_OVERHEAD_BYTES = 61;
+/** The size of base offset and batch length, which `batchLength` does not count. */
+export const BATCH_PREFIX_BYTES = 12;
+/** The position of the first byte that the CRC covers. */
+export const BATCH_CRC_START = 21;
+export const BATCH_MAGIC = 2;
+const CRC_AT = 17;
+const LAST_OFFSET_DELTA_AT = 23;
+const BASE_TIMESTAMP_AT = 27;
+const PRODUCER_ID_AT = 43;
+/** The position of the lower byte of `attributes`, which contains all bits that Kafka defines. */
+const ATTRIBUTES_LOW_BYTE = 22;
+
+/** Bits of `attributes`. */
+export const BATCH_ATTRIBUTES = {
+  codecMask: 0x07,
+  /** All records have the timestamp `maxTimestamp`. */
+  logAppendTime: 0x08,
+  transactional: 0x10,
+  control: 0x20,
+  /** The bits that clients may set. */
+  knownMask: 0x3f,
+  /** Set by the log: records of the batch were erased. Kafka does not define this bit. */
+  erased: 0x4000,
+} as const;
+
+export const BATCH_CODEC = { none: 0, gzip: 1, snappy: 2, lz4: 3, zstd: 4 } as const;
+
+/** `Bytes` is the type of the value; clients also accept a string. */
+export interface RecordHeader<Bytes = Uint8Array> {
+  readonly key: string;
+  readonly value: Bytes | null;
+}
+
+export interface BatchHeader {
+  readonly baseOffset: number;
+  /** The number of bytes after this field. */
+  readonly batchLength: number;
+  readonly leaderEpoch: number;
+  readonly magic: number;
+  readonly crc: number;
+  readonly attributes: number;
+  readonly lastOffsetDelta: number;
+  /** Milliseconds since 1970. */
+  readonly baseTimestamp: number;
+  readonly maxTimestamp: number;
+  /** −1 if the batch has no producer stamp. */
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  readonly baseSequence: number;
+  readonly recordCount: number;
+}
+
+/**
+ * Decompresses the records of a batch with one of `BATCH_CODEC`. Throws `BATCH_TOO_LARGE` if the
+ * result exceeds `bytesMax`, and `UNSUPPORTED_COMPRESSION` for codecs that it does not know.
+ */
+export type Inflate = (bytes: Uint8Array, bytesMax: number, codec: number) => Uint8Array;
+
+export interface InflateInPiecesOptions {
+  /** One of `BATCH_CODEC`. Default: gzip. */
+  readonly codec?: number | undefined;
+  /** Rejects with `BATCH_TOO_LARGE` if the result is larger. */
+  readonly bytesMax: number;
+  /**
+   * Called with each piece in order, in separate turns of the event loop. An exception ends the
+   * decompression.
+   */
+  readonly take: (piece: Uint8Array) => void;
+}
+
+/**
+ * Decompresses the records of a batch without blocking the event loop. Resolves after the last call
+ * of `take`.
+ */
+export type InflateInPieces = (block: Uint8Array, options: InflateInPiecesOptions) => Promise<void>;
+
+/** How the records of a batch are compressed: one of `BATCH_CODEC`, or a higher number. */
+export function batchCodec(batch: Uint8Array): number {
+  return (batch[ATTRIBUTES_LOW_BYTE] as number) & BATCH_ATTRIBUTES.codecMask;
+}
+
+/** Whether the records of a batch are compressed, with any codec. */
+export function isCompressed(batch: Uint8Array): boolean {
+  return batchCodec(batch) !== BATCH_CODEC.none;
+}
+
+/**
+ * The decompressed size that a gzip block claims in its last four bytes (RFC 1952, ISIZE). It is
+ * not reliable: a damaged block may have any value, and with several members it counts only the
+ * last one.
+ */
+export function claimedInflatedBytes(block: Uint8Array): number {
+  const { buffer, byteOffset, length } = block;
+  if (length < 4) return 0;
+  return new DataView(buffer, byteOffset, length).getUint32(length - 4, true);
+}
+
+export function corrupt(sentence: string): ProglogError {
+  return new ProglogError("CORRUPT_BATCH", sentence);
+}
+
+export function recordTooLarge(bytes: number): ProglogError {
+  return new ProglogError(
+    "RECORD_TOO_LARGE",
+    `a record has ${bytes} bytes of key, value and headers; at most ${recordBytesMax} are allowed`,
+    { details: { bytes: String(bytes), bytesMax: String(recordBytesMax) } },
+  );
+}
+
+export function tooManyHeaders(count: number): ProglogError {
+  const sentence = `a record has ${count} headers; at most ${recordHeadersMax} are allowed`;
+  return new ProglogError("INVALID_ARGUMENT", sentence);
+}
+
+/** Reads the header of the batch at `at`. Checks only that there are enough bytes. */
+export function readBatchHeader(bytes: Uint8Array, at = 0): BatchHeader {
+  if (bytes.length - at < BATCH_OVERHEAD_BYTES) {
+    throw corrupt(
+      `a record batch needs at least ${BATCH_OVERHEAD_BYTES} bytes, but has ${bytes.length - at}`,
+    );
+  }
+  const view = new DataView(bytes.buffer, bytes.byteOffset + at, BATCH_OVERHEAD_BYTES);
+  return {
+    baseOffset: getInt64(view, 0),
+    batchLength: view.getInt32(8),
+    leaderEpoch: view.getInt32(12),
+    magic: view.getInt8(16),
+    crc: view.getUint32(17),
+    attributes: view.getInt16(21),
+    lastOffsetDelta: view.getInt32(23),
+    baseTimestamp: getInt64(view, 27),
+    maxTimestamp: getInt64(view, 35),
+    producerId: getInt64(view, 43),
+    producerEpoch: view.getInt16(51),
+    baseSequence: view.getInt32(53),
+    recordCount: view.getInt32(57),
+  };
+}
+
+/**
+ * The size of the batch at `at` according to its header. Throws `CORRUPT_BATCH` if it is truncated.
+ */
+export function batchSizeAt(bytes: Uint8Array, at: number): number {
+  const available = bytes.length - at;
+  if (available < BATCH_OVERHEAD_BYTES) {
+    throw corrupt(
+      `a record batch needs at least ${BATCH_OVERHEAD_BYTES} bytes, but has ${available}`,
+    );
+  }
+  const size = BATCH_PREFIX_BYTES + getInt32(bytes, at + 8);
+  if (size < BATCH_OVERHEAD_BYTES || size > available) {
+    throw corrupt(`a record batch has ${available} bytes, but its header says ${size}`);
+  }
+  return size;
+}
+
+/** The offset of the first record of a batch. */
+export function batchBaseOffset(bytes: Uint8Array): number {
+  return getInt32(bytes, 0) * 4294967296 + getUint32(bytes, 4);
+}
+
+/** The offset after the last record of a batch. */
+export function batchEndOffset(bytes: Uint8Array): number {
+  return batchBaseOffset(bytes) + getInt32(bytes, 23) + 1;
+}
+
+/** Whether some offsets of a batch have no record, because records were removed. */
+export function batchHasGaps(bytes: Uint8Array): boolean {
+  return getInt32(bytes, 57) !== getInt32(bytes, 23) + 1;
+}
+
+/** Whether the content of some records of a batch was erased. */
+export function hasErasedRecords(batch: Uint8Array): boolean {
+  return ((batch[BATCH_CRC_START] as number) & (BATCH_ATTRIBUTES.erased >>> 8)) !== 0;
+}
+
+/**
+ * Whether a batch is no longer as its producer sent it, because records were removed or erased. It
+ * has another checksum then, and cannot be compared with the original.
+ */
+export function isIncompleteBatch(batch: Uint8Array): boolean {
+  return hasErasedRecords(batch) || batchHasGaps(batch);
+}
+
+/**
+ * A batch without its records, which were removed. The offsets, the number of records and the
+ * producer's stamp stay, because the state of a log depends on them. In place of the checksum, it has
+ * the size that the batch had when it was appended, which is `formerBytes`.
+ */
+export function emptyBatch(batch: Uint8Array, formerBytes: number = batch.length): Uint8Array {
+  if (isEmptiedBatch(batch)) return batch;
+  const emptied = new Uint8Array(batch.subarray(0, BATCH_OVERHEAD_BYTES));
+  putInt32(emptied, 8, BATCH_OVERHEAD_BYTES - BATCH_PREFIX_BYTES);
+  putInt32(emptied, CRC_AT, formerBytes);
+  emptied.fill(0, BATCH_CRC_START, LAST_OFFSET_DELTA_AT);
+  emptied.fill(0, BASE_TIMESTAMP_AT, PRODUCER_ID_AT);
+  return emptied;
+}
+
+/** Whether the records of a batch are removed. Every other batch has at least one record. */
+export function isEmptiedBatch(batch: Uint8Array): boolean {
+  return batch.length === BATCH_OVERHEAD_BYTES;
+}
+
+/** The size of a batch before its records were removed. */
+export function formerBatchBytes(batch: Uint8Array): number {
+  return isEmptiedBatch(batch) ? getUint32(batch, CRC_AT) : batch.length;
+}
+
+/** Writes the fields that the leader sets, in place. The CRC does not cover them. */
+export function stampBatch(bytes: Uint8Array, baseOffset: number, leaderEpoch: number): void {
+  putInt32(bytes, 0, Math.floor(baseOffset / 4294967296));
+  putInt32(bytes, 4, baseOffset >>> 0);
+  putInt32(bytes, 12, leaderEpoch);
+}
+
+/** Splits consecutive batches into views. */
+export function splitBatches(bytes: Uint8Array): Uint8Array[] {
+  const batches: Uint8Array[] = [];
+  for (let at = 0; at < bytes.length;) {
+    const size = batchSizeAt(bytes, at);
+    batches.push(bytes.subarray(at, at + size));
+    at += size;
+  }
+  return batches;
+}
+
+/**
+ * Reads a signed 64-bit number. Not exact outside the safe integers; callers must check this if it
+ * matters.
+ */
+function getInt64(view: DataView, at: number): number {
+  return view.getInt32(at) * 4294967296 + view.getUint32(at + 4);
+}
+
+function getInt32(bytes: Uint8Array, at: number): number {
+  return (
+    ((bytes[at] as number) << 24) |
+    ((bytes[at + 1] as number) << 16) |
+    ((bytes[at + 2] as number) << 8) |
+    (bytes[at + 3] as number)
+  );
+}
+
+function getUint32(bytes: Uint8Array, at: number): number {
+  return getInt32(bytes, at) >>> 0;
+}
+
+function putInt32(bytes: Uint8Array, at: number, value: number): void {
+  bytes[at] = value >>> 24;
+  bytes[at + 1] = value >>> 16;
+  bytes[at + 2] = value >>> 8;
+  bytes[at + 3] = value;
+}

@@ -1,0 +1,85 @@
+import { ProglogError } from "../errors.ts";
+import type { RecordInput } from "./append.ts";
+import { isBytes } from "./batch-write.ts";
+import type { RecordHeader } from "./batch.ts";
+
+/** Callers pass Node's `Buffer.from`, which is faster than `TextEncoder` but missing in browsers. */
+type Utf8 = (text: string) => Uint8Array;
+
+/**
+ * Encodes the record's strings as UTF-8. Returns the same object if there are none. Throws
+ * `INVALID_ARGUMENT`.
+ */
+export function encodeTexts(record: RecordInput<string | Uint8Array>, utf8: Utf8): RecordInput {
+  checkShape(record);
+  const { value, key, headers, timestampMs } = record;
+  const hasText =
+    isText(value, "value") ||
+    (key !== undefined && isText(key, "key")) ||
+    headers?.some((header) => isText(header.value, "header"));
+  if (hasText !== true) return record as RecordInput;
+  return {
+    value: toBytes(value, "value", utf8),
+    key: key === undefined ? undefined : toBytes(key, "key", utf8),
+    headers: headers?.map((header) => ({
+      key: header.key,
+      value: toBytes(header.value, "header", utf8),
+    })),
+    timestampMs,
+  };
+}
+
+function isText(field: string | Uint8Array | null, name: string): field is string {
+  if (typeof field === "string") return true;
+  if (isBytes(field)) return false;
+  const message = `a record's ${name} must be a string, a Uint8Array or null, not ${kindOf(field)}`;
+  throw invalid(message);
+}
+
+/** Names the type of the value, and the conversion to bytes or a string. */
+function kindOf(field: unknown): string {
+  if (typeof field !== "object") return typeof field;
+  // `instanceof` fails for objects of another realm, as in Jest.
+  const tag = Object.prototype.toString.call(field);
+  if (tag === "[object Promise]") return "a Promise: await it";
+  if (tag.endsWith("ArrayBuffer]")) return "an ArrayBuffer: pass new Uint8Array(buffer)";
+  if (ArrayBuffer.isView(field)) {
+    return `a ${field.constructor.name}: pass new Uint8Array(view.buffer, view.byteOffset, view.byteLength)`;
+  }
+  return "an object: convert it with JSON.stringify()";
+}
+
+/** UTF-8 cannot encode an unpaired surrogate: it would be stored as U+FFFD. */
+const LONE_SURROGATE = /\p{Surrogate}/u;
+
+function toBytes(field: string | Uint8Array | null, name: string, utf8: Utf8): Uint8Array | null {
+  if (!isText(field, name)) return field;
+  const bytes = utf8(field);
+  if (bytes.length === field.length || !LONE_SURROGATE.test(field)) return bytes;
+  const message = `a record's ${name} has an unpaired surrogate: the text was cut within a character`;
+  throw invalid(message);
+}
+
+/** Throws `INVALID_ARGUMENT` for a value of another shape, which JavaScript programs can pass. */
+function checkShape(record: unknown): void {
+  if (typeof record !== "object" || record === null) {
+    throw invalid(`a record must be an object like { value }, not ${wordFor(record)}`);
+  }
+  const { headers } = record as { readonly headers?: unknown };
+  if (headers === undefined) return;
+  if (!Array.isArray(headers) || !headers.every(isHeader)) {
+    throw invalid("a record's headers must be an array of { key, value }, each key a string");
+  }
+}
+
+function isHeader(header: unknown): boolean {
+  return typeof (header as Partial<RecordHeader> | null | undefined)?.key === "string";
+}
+
+function wordFor(value: unknown): string {
+  return value === null ? "null" : typeof value;
+}
+
+function invalid(message: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+}

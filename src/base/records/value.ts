@@ -1,0 +1,48 @@
+/** Methods that return the value of a record as text or JSON. */
+import { ProglogError } from "../errors.ts";
+import { readError } from "../read-error.ts";
+import { getUtf8 } from "../utf8.ts";
+
+interface Data {
+  readonly offset: number;
+  readonly value: Uint8Array | null;
+}
+
+/** The methods of a record that was read. Call them on the record: `record.text()`. */
+export interface ValueReader {
+  /** The value as UTF-8. Invalid bytes become U+FFFD, and null becomes the empty string. */
+  text(this: Data): string;
+  /**
+   * The value parsed as JSON. The type in `json<Order>()` is not checked; use `typed(json(schema))`
+   * to check it. Throws `INVALID_ARGUMENT` if the value is null or not JSON.
+   */
+  // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- the caller's type
+  json<T = unknown>(this: Data): T;
+}
+
+function readText(this: Data): string {
+  return this.value === null ? "" : getUtf8(this.value, 0, this.value.length);
+}
+
+function readJson(this: Data): unknown {
+  const { offset, value } = this;
+  try {
+    if (value === null) throw new Error("its value is null");
+    return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(value));
+  } catch (cause) {
+    const message = `the record at offset ${offset} is not JSON: ${ProglogError.from(cause).message}`;
+    const details = { offset: String(offset) };
+    throw readError(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
+  }
+}
+
+/**
+ * Adds the methods to a record, as non-enumerable properties. The record therefore still equals an
+ * object literal with the same data, because strict comparisons consider only enumerable properties
+ * and the prototype.
+ */
+export function readable<R extends Data>(record: R): R & ValueReader {
+  Object.defineProperty(record, "text", { value: readText, writable: true, configurable: true });
+  Object.defineProperty(record, "json", { value: readJson, writable: true, configurable: true });
+  return record as R & ValueReader;
+}

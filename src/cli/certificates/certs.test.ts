@@ -1,0 +1,158 @@
+import assert from "node:assert/strict";
+import { X509Certificate } from "node:crypto";
+import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { makeFolder } from "../../../test/support/program.ts";
+import { beginCli, FREE_PORTS, runCli } from "../../../test/support/server.ts";
+import { identityOf } from "../../auth/index.ts";
+
+describe("certs", () => {
+  test("creates an authority and certificates of each kind, and never replaces a file", async (t) => {
+    const dir = join(makeFolder(t), "certs");
+    const env = { CONFIG_DIR: dir };
+    const init = await runCli(["certs", "init"], { env });
+    assert.deepEqual(init.stdout, `${join(dir, "ca.pem")}\n${join(dir, "ca-key.pem")}\n`);
+    const again = await runCli(["certs", "init"], { env });
+    assert.equal(again.code, 78);
+    assert.match(again.stderr, /ca\.pem: the file exists: choose another --dir, or /);
+
+    const issue = (...args: readonly string[]) => runCli(["certs", "issue", ...args], { env });
+    assert.equal((await issue("--kind", "client", "--name", "root", "--days", "1")).code, 0);
+    assert.equal(
+      (await issue("--kind", "server", "--name", "a.example", "--host", "127.0.0.1")).code,
+      0,
+    );
+    const peer = await issue("--kind", "peer", "--name", "p-0", "--cluster-name", "c", "--json");
+    const { cert } = JSON.parse(peer.stdout) as { cert: string };
+    const read = (name: string) => new X509Certificate(readFileSync(join(dir, name)));
+    assert.match(read("root.pem").subject, /^CN=root$/m);
+    assert.equal(read("a.example.pem").subjectAltName, "DNS:a.example, IP Address:127.0.0.1");
+    assert.match(
+      String(new X509Certificate(readFileSync(cert)).subjectAltName),
+      /URI:spiffe:\/\/c\/node\/p-0/,
+    );
+    assert.equal((await issue("--kind", "peer", "--name", "*", "--cluster-name", "c")).code, 0);
+    assert.equal(read("peers.pem").subjectAltName, "URI:spiffe://c/node/*");
+    assert.equal((await issue("--kind", "server", "--name", "*")).code, 78);
+    assert.ok(read("root.pem").verify(read("ca.pem").publicKey));
+    // The files end with a newline, so that they can be concatenated.
+    for (const name of ["ca.pem", "root.pem", "root-key.pem"]) {
+      assert.match(readFileSync(join(dir, name), "utf8"), /-----\n$/, name);
+    }
+    assert.equal(statSync(join(dir, "root-key.pem")).mode & 0o777, 0o600);
+    assert.ok(Date.parse(read("root.pem").validTo) - Date.now() < 2 * 86_400_000);
+  });
+
+  test("--host accepts lists, URLs and capital letters", async (t) => {
+    const dir = makeFolder(t);
+    await runCli(["certs", "init", "--dir", dir]);
+    const args = ["certs", "issue", "--dir", dir, "--kind", "server", "--name", "LOG.Example"];
+    const hosts = ["--host", "10.0.0.1, https://WWW.example/", "--host", "[::1]"];
+    const { code, stdout, stderr } = await runCli([...args, ...hosts]);
+    assert.equal(code, 0, stderr);
+    const [file = ""] = stdout.split("\n");
+    assert.equal(file, join(dir, "LOG.Example.pem"));
+    const { subjectAltName } = new X509Certificate(readFileSync(file));
+    const address = "IP Address:10.0.0.1, DNS:www.example, IP Address:0:0:0:0:0:0:0:1";
+    assert.equal(subjectAltName, `DNS:log.example, ${address}`);
+  });
+
+  test("a client can have every name that servers accept", async (t) => {
+    const dir = makeFolder(t);
+    await runCli(["certs", "init", "--dir", dir]);
+    for (const [name, file] of [
+      ["alice@example.com", "alice@example.com.pem"],
+      ["Ann Smith", "Ann_Smith.pem"],
+      ["team/reports:daily", "team_reports_daily.pem"],
+      ["a".repeat(64), `${"a".repeat(64)}.pem`],
+    ] as const) {
+      const args = ["certs", "issue", "--dir", dir, "--kind", "client", "--name", name];
+      const { code, stderr } = await runCli(args);
+      assert.equal(code, 0, stderr);
+      const certificate = new X509Certificate(readFileSync(join(dir, file)));
+      const [clientAuthorities, peerAuthorities] = [[readFileSync(join(dir, "ca.pem"))], []];
+      const rules = {
+        clusterName: "c",
+        clientAuthorities: clientAuthorities.map((pem) => new X509Certificate(pem)),
+        peerAuthorities,
+      };
+      assert.deepEqual(identityOf(certificate, rules), { kind: "client", subject: name });
+    }
+  });
+
+  test("the files of an authority can have a byte-order mark and Windows line endings", async (t) => {
+    const dir = makeFolder(t);
+    await runCli(["certs", "init", "--dir", dir]);
+    for (const name of ["ca.pem", "ca-key.pem"]) {
+      const text = readFileSync(join(dir, name), "utf8").replaceAll("\n", "\r\n");
+      writeFileSync(join(dir, name), `\ufeff${text}`);
+    }
+    const args = ["certs", "issue", "--dir", dir, "--kind", "client", "--name", "root"];
+    const { code, stderr } = await runCli(args);
+    assert.equal(code, 0, stderr);
+  });
+
+  test("invalid names, hosts and files are errors that say what is allowed", async (t) => {
+    const dir = makeFolder(t);
+    const issue = (...args: readonly string[]) =>
+      runCli(["certs", "issue", "--dir", dir, "--kind", "client", ...args]);
+    const none = await issue("--name", "root");
+    assert.equal(none.code, 78);
+    assert.match(
+      none.stderr,
+      /the authority cannot be read: .*ca\.pem.*; create one with proglog certs init/,
+    );
+    await runCli(["certs", "init", "--dir", dir]);
+    for (const name of ["../root", "ca", "", "a,b", "node:a", " root", "a\nb", "ann:"]) {
+      assert.equal((await issue("--name", name)).code, 78, name);
+    }
+    assert.equal((await issue("--name", "x", "--kind", "king")).code, 2);
+    for (const name of ["https://a.example", "a.example:8400", "ann@a.example"]) {
+      const server = await issue("--name", name, "--kind", "server");
+      assert.match(server.stderr, /the name of a server must be a host name without port/);
+    }
+    assert.match((await issue("--name", "a", "--host", "a b")).stderr, /"a b" is not a host name/);
+    const peer = await issue("--name", "a.example", "--kind", "peer");
+    assert.match(peer.stderr, /the name of a peer must be a DNS label/);
+    const capitals = await issue("--name", "a", "--kind", "peer", "--cluster-name", "Prod");
+    assert.match(capitals.stderr, /--cluster-name "Prod" may have only lower-case letters/);
+    writeFileSync(join(dir, "ca-key.pem"), "no key");
+    assert.match(
+      (await issue("--name", "late")).stderr,
+      /ca-key\.pem has no PEM block, no private key/,
+    );
+  });
+});
+
+describe("dev --secure", () => {
+  test("a client with the printed variables is root, and one without a certificate is rejected", async () => {
+    const run = beginCli(["dev", "--secure", "--http-port", "0"], FREE_PORTS);
+    const [, words = ""] = await run.says(/to connect as root: export (.+)$/m);
+    const [, address = ""] = await run.says(/grpc (\S+),/);
+    await run.says(/try: curl -X POST --cacert \S+ --cert \S+ --key \S+ https:/);
+    const variables = words.split(" ").map((word) => word.split("=") as [string, string]);
+    const env = Object.fromEntries(variables);
+    const client = ["--address", address, "--timeout", "20"];
+    assert.equal(env["PROGLOG_ADDRESS"], address);
+    assert.equal((await runCli(["produce", "--timeout", "20"], { env, input: "hello\n" })).code, 0);
+    const read = await runCli(["consume", "--timeout", "20", "--from", "start"], { env });
+    assert.equal(read.stdout, "hello\n");
+    const ca = env["PROGLOG_TLS_CA_FILE"] ?? "";
+    const stranger = await runCli([
+      "servers",
+      "--address",
+      address,
+      "--timeout",
+      "1",
+      "--tls-ca-file",
+      ca,
+    ]);
+    assert.equal(stranger.code, 1);
+    const half = await runCli(["servers", ...client, "--tls-ca-file", ca, "--tls-cert-file", ca]);
+    assert.equal(half.code, 78);
+    run.signal("SIGTERM");
+    assert.equal((await run.ended).code, 0);
+    assert.throws(() => statSync(ca), "the certificates are deleted when the server ends");
+  });
+});

@@ -1,0 +1,72 @@
+import { writeFile } from "node:fs/promises";
+import { hostname } from "node:os";
+import * as path from "node:path";
+import type { AgentConfig } from "../../agent/index.ts";
+import { initAuthority, issueFromFiles } from "./files.ts";
+import type { CertificateFiles } from "./files.ts";
+
+const HOSTS = ["localhost", "127.0.0.1", "::1"];
+/** Short, in case the files are forgotten, but longer than the 30 days before expiry in which servers warn. */
+const DAYS = 90;
+/** The cluster name in the certificates of the servers. */
+const DEV_CLUSTER_NAME = "proglog";
+const POLICY = "p, root, *, produce\np, root, *, consume\np, root, *, administer\n";
+
+/** The settings for the files of `dev --secure`, and the options with which clients use them. */
+export interface DevSecurity {
+  readonly settings: Partial<AgentConfig>;
+  /** Settings of the server with this name only: its certificate for other servers. */
+  readonly settingsOf: (name: string) => Partial<AgentConfig>;
+  /** Variables that make the command line the client `root`. */
+  readonly variables: string;
+  /** Options that do the same for curl. */
+  readonly curl: string;
+}
+
+/**
+ * Creates a folder with an authority, a certificate for the ports of clients, one for each server, those of two
+ * clients, and the access list of the book: one client has all permissions, the other has none.
+ */
+export async function makeDevSecurity(
+  folder: string,
+  names: readonly string[],
+): Promise<DevSecurity> {
+  const ca = await initAuthority(folder, "proglog dev", DAYS);
+  const server = await issueFromFiles(folder, {
+    kind: "server",
+    name: "localhost",
+    days: DAYS,
+    hosts: [...HOSTS, hostname()],
+  });
+  const root = await issueFromFiles(folder, { kind: "client", name: "root", days: DAYS });
+  await issueFromFiles(folder, { kind: "client", name: "nobody", days: DAYS });
+  const peers = new Map<string, CertificateFiles>();
+  for (const name of names) {
+    const issued = { kind: "peer", name, days: DAYS, clusterName: DEV_CLUSTER_NAME } as const;
+    peers.set(name, await issueFromFiles(folder, issued));
+  }
+  const aclPolicyFile = path.join(folder, "policy.csv");
+  await writeFile(aclPolicyFile, POLICY);
+  return {
+    settings: {
+      serverTlsCertFile: server.cert,
+      serverTlsKeyFile: server.key,
+      serverTlsCaFile: ca.cert,
+      aclPolicyFile,
+    },
+    settingsOf: (name) => {
+      const files = peers.get(name);
+      return {
+        clusterName: DEV_CLUSTER_NAME,
+        peerTlsCertFile: files?.cert ?? "",
+        peerTlsKeyFile: files?.key ?? "",
+      };
+    },
+    variables: [
+      `PROGLOG_TLS_CA_FILE=${ca.cert}`,
+      `PROGLOG_TLS_CERT_FILE=${root.cert}`,
+      `PROGLOG_TLS_KEY_FILE=${root.key}`,
+    ].join(" "),
+    curl: `--cacert ${ca.cert} --cert ${root.cert} --key ${root.key}`,
+  };
+}

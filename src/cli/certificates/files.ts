@@ -1,0 +1,123 @@
+import { mkdir, readFile, writeFile } from "node:fs/promises";
+import * as path from "node:path";
+import {
+  ANY_PEER,
+  createAuthority,
+  isClientName,
+  readPair,
+  isClusterName,
+  issueCertificate,
+} from "../../auth/index.ts";
+import type { IssueOptions, KeyPairPem } from "../../auth/index.ts";
+import { ProglogError } from "../../base/index.ts";
+import { hostsForCertificate } from "./hosts.ts";
+
+/** The paths of a certificate and its key. */
+export interface CertificateFiles {
+  readonly cert: string;
+  readonly key: string;
+}
+
+/** The name of a server becomes a host name in the certificate, and a part of the file name. */
+const SERVER_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$/;
+/** Characters of client names that some file systems do not allow in file names. */
+const NOT_IN_FILE_NAMES = /[ :/]/g;
+/** A node name. Other servers reject certificates with any other name. */
+const NODE_NAME = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
+const AUTHORITY = "ca";
+/** File name of the certificate for all servers, whose own name is `*`. */
+const ALL_PEERS = "peers";
+
+/** Creates an authority. Rejects if the files exist, because replacing them would invalidate its certificates. */
+export async function initAuthority(
+  folder: string,
+  name: string,
+  days?: number,
+): Promise<CertificateFiles> {
+  const files = filesOf(folder, AUTHORITY);
+  await mkdir(folder, { recursive: true, mode: 0o700 });
+  return write(files, await createAuthority(name, { days }));
+}
+
+/**
+ * Creates a certificate in the folder of the authority that signs it. The file name is `name`, with `_` in place of
+ * spaces, colons and slashes.
+ */
+export async function issueFromFiles(
+  folder: string,
+  given: Omit<IssueOptions, "authority">,
+): Promise<CertificateFiles> {
+  const { kind } = given;
+  // --node-name is converted to lower case too.
+  const name = kind === "peer" ? given.name.toLowerCase() : given.name;
+  if (kind === "peer" && !isClusterName(given.clusterName ?? "")) {
+    const rule = "lower-case letters, digits, dots, hyphens and underscores";
+    const sentence = `--cluster-name ${JSON.stringify(given.clusterName)} may have only ${rule}`;
+    throw new ProglogError("CONFIGURATION", sentence);
+  }
+  const options = { ...given, name, hosts: hostsForCertificate(given.hosts ?? []) };
+  if (kind === "peer" && name === ANY_PEER) return issue(folder, ALL_PEERS, options);
+  const problem = problemOfName(name, kind);
+  if (problem !== undefined) {
+    throw new ProglogError("CONFIGURATION", `--name ${JSON.stringify(name)}: ${problem}`);
+  }
+  const certified = kind === "server" ? { ...options, name: name.toLowerCase() } : options;
+  return issue(folder, name.replaceAll(NOT_IN_FILE_NAMES, "_"), certified);
+}
+
+function problemOfName(name: string, kind: IssueOptions["kind"]): string | undefined {
+  if (name === AUTHORITY) return "this name is reserved for the files of the authority";
+  if (kind === "client" && !isClientName(name)) {
+    return (
+      "the name of a client may have up to 64 letters, digits, spaces and ._@:/-, must begin with a letter or " +
+      "a digit, and must not begin with node:"
+    );
+  }
+  if (kind === "server" && !SERVER_NAME.test(name)) {
+    return "the name of a server must be a host name without port; add more names with --host";
+  }
+  if (kind === "peer" && !NODE_NAME.test(name)) {
+    return "the name of a peer must be a DNS label, like --node-name";
+  }
+  return undefined;
+}
+
+async function issue(
+  folder: string,
+  fileName: string,
+  options: Omit<IssueOptions, "authority">,
+): Promise<CertificateFiles> {
+  const authority = await readAuthority(filesOf(folder, AUTHORITY));
+  return write(filesOf(folder, fileName), await issueCertificate({ ...options, authority }));
+}
+
+function filesOf(folder: string, name: string): CertificateFiles {
+  return { cert: path.join(folder, `${name}.pem`), key: path.join(folder, `${name}-key.pem`) };
+}
+
+async function readAuthority({ cert, key }: CertificateFiles): Promise<KeyPairPem> {
+  try {
+    const [certificate, privateKey] = [await readFile(cert), await readFile(key)];
+    return readPair({ name: cert, bytes: certificate }, { name: key, bytes: privateKey }).pem;
+  } catch (cause) {
+    const { message } = ProglogError.from(cause);
+    const sentence = `the authority cannot be read: ${message}; create one with proglog certs init`;
+    throw new ProglogError("CONFIGURATION", sentence, { cause });
+  }
+}
+
+/** Never replaces a file. Only the owner can read the key. */
+async function write(files: CertificateFiles, pair: KeyPairPem): Promise<CertificateFiles> {
+  try {
+    await writeFile(files.key, pair.key, { flag: "wx", mode: 0o600 });
+    await writeFile(files.cert, pair.cert, { flag: "wx" });
+  } catch (cause) {
+    const { code } = cause as NodeJS.ErrnoException;
+    const why =
+      code === "EEXIST"
+        ? "the file exists: choose another --dir, or delete it if it is no longer needed"
+        : ProglogError.from(cause).message;
+    throw new ProglogError("CONFIGURATION", `${files.cert}: ${why}`, { cause });
+  }
+  return files;
+}

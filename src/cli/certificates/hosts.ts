@@ -1,0 +1,50 @@
+import { isIP } from "node:net";
+import { asMeant, ProglogError } from "../../base/index.ts";
+
+/** A DNS name. The first label can be a wildcard. Underscores are allowed, because container names have them. */
+const DNS_NAME =
+  /^(?=.{1,253}$)(?:\*\.)?(?:[a-z0-9_](?:[a-z0-9_-]{0,61}[a-z0-9_])?(?:\.|$))+(?<!\.)$/;
+const SCHEME = /^[a-z][a-z0-9+.-]*:\/\//i;
+
+/**
+ * The host names and addresses for a certificate, from lists with commas and from URLs. Throws `CONFIGURATION` for
+ * anything else, because a wrong name would show only when a connection fails.
+ */
+export function hostsForCertificate(given: readonly string[]): string[] {
+  return [...new Set(given.flatMap(hostsOf))];
+}
+
+function hostsOf(text: string): string[] {
+  const parts = asMeant(text)
+    .split(",")
+    .map(asMeant)
+    .filter((part) => part !== "");
+  if (parts.length === 0) throw refused(text, "is empty");
+  return parts.map((part) => {
+    const host = hostOf(part);
+    if (host === undefined) throw refused(part, "is not a host name or an IP address");
+    if (!hasPort(part)) return host;
+    throw refused(part, `has a port, but a certificate is valid for all ports: use ${host}`);
+  });
+}
+
+function hasPort(part: string): boolean {
+  if (isIP(part) !== 0) return false;
+  const [authority = ""] = part.replace(SCHEME, "").split(/[/?#]/, 1);
+  return /:\d*$/.test(authority);
+}
+
+function hostOf(part: string): string | undefined {
+  if (isIP(part) !== 0) return part.includes("%") ? undefined : part.toLowerCase();
+  const isUrl = SCHEME.test(part);
+  const url = `http://${part.replace(SCHEME, "")}`;
+  if (!URL.canParse(url) || (!isUrl && /[/?#@\\]/.test(part))) return undefined;
+  const host = new URL(url).hostname.replace(/^\[(.*)\]$/, "$1").replace(/\.$/, "");
+  // Browsers accept `10.1` as an address, certificates do not.
+  if (isIP(host) === 4 && !part.includes(host)) return undefined;
+  return isIP(host) !== 0 || DNS_NAME.test(host) ? host : undefined;
+}
+
+function refused(part: string, why: string): ProglogError {
+  return new ProglogError("CONFIGURATION", `--host ${JSON.stringify(part)} ${why}`);
+}

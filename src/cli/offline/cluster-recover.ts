@@ -1,0 +1,60 @@
+import { statSync } from "node:fs";
+import { parseAddress, recoverDataLog } from "../../agent/index.ts";
+import { ProglogError } from "../../base/index.ts";
+import { offsetsInWords } from "../output/offsets.ts";
+import type { Context } from "../run.ts";
+
+export interface RecoverOptions {
+  readonly yes?: boolean;
+}
+
+const WARNING = [
+  "The server of this directory becomes the only voter of a new cluster, which has its records.",
+  "Acknowledged records that only other servers have are lost. This cannot be undone.",
+  "First stop all other servers. If several of them still have their data, recover the one with the",
+  "longest log, which proglog log verify shows. Afterwards empty the data directories of the others,",
+  "and start them again with --start-join-addrs.",
+];
+
+/** `proglog cluster recover`, for a data directory that no server has open. */
+export async function recover(
+  { out, json, terminal }: Context,
+  directory: string,
+  { yes = false }: RecoverOptions,
+): Promise<undefined> {
+  terminal.warn(...WARNING);
+  if (!isDirectory(directory) && parseAddress(directory) !== undefined) {
+    const text = `${directory} is an address: recover works on the directory of a stopped server, on its machine`;
+    throw new ProglogError("INVALID_ARGUMENT", text);
+  }
+  if (!yes) {
+    throw new ProglogError("CONFIGURATION", "nothing was changed: to confirm, give --yes");
+  }
+  const observer = terminal.observer("warn", json);
+  const recovered = await recoverDataLog(directory, observer).catch((error: unknown) => {
+    throw explained(directory, error);
+  });
+  if (json) {
+    out.json(recovered);
+    return undefined;
+  }
+  const { name, before, lowest, next, damagedRecords, clusterId } = recovered;
+  const others = before.filter((each) => each !== name);
+  out.line(`${name} is the only voter now; removed: ${others.join(", ") || "none"}`);
+  const kept = offsetsInWords(lowest, next);
+  out.line(`${kept}, of which ${damagedRecords} are damaged: reading them fails with DATA_LOSS`);
+  out.line(`the id of the new cluster is ${clusterId}`);
+  return undefined;
+}
+
+function isDirectory(path: string): boolean {
+  return statSync(path, { throwIfNoEntry: false })?.isDirectory() ?? false;
+}
+
+/** Adds the solution to the error for a directory that a server has open. */
+function explained(directory: string, error: unknown): unknown {
+  const { code, message, details } = ProglogError.from(error);
+  if (code !== "LOCKED") return error;
+  const text = `${message}: stop it first`;
+  return new ProglogError(code, text, { cause: error, details: { ...details, directory } });
+}

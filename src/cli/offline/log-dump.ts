@@ -1,0 +1,176 @@
+import { isEmptiedBatch, readBatchHeader } from "../../base/index.ts";
+import type { ProglogError } from "../../base/index.ts";
+import { isUnreadable, openBatch } from "../../compression/index.ts";
+import {
+  decodeRemovals,
+  decodeTopicChange,
+  ENTRY_TYPE,
+  partsOf,
+  topicsIn,
+  TopicTable,
+} from "../../log/index.ts";
+import type { Entry, Log, PartitionId, TopicChange } from "../../log/index.ts";
+import { EXIT } from "../exit-codes.ts";
+import { inSnakeCase, jsonOf } from "../output/output.ts";
+import type { Output } from "../output/output.ts";
+import { writeRecord } from "../output/record-output.ts";
+import type { Context } from "../run.ts";
+import { openOffline } from "./data-directory.ts";
+import { readableEntries } from "./log-entries.ts";
+
+export interface DumpOptions {
+  readonly records?: boolean;
+}
+
+const TYPE_NAMES = new Map(
+  Object.entries(ENTRY_TYPE).map(([name, type]) => [type, inSnakeCase(name)]),
+);
+
+/** Prints all readable entries. Reports damage and unreadable batches on standard error, and continues after them. */
+export async function dump(
+  context: Context,
+  directory: string,
+  options: DumpOptions,
+): Promise<number> {
+  const { out, signal } = context;
+  await using data = await openOffline(context, directory, "read");
+  const { log } = data;
+  let exitCode: number = EXIT.done;
+  const report = (error: ProglogError): void => {
+    context.report(error);
+    exitCode = EXIT.failed;
+  };
+  const entries = readableEntries(log, signal, report);
+  const lines = new EntryLines(log, await topicsAtStart(log), options.records ?? false);
+  for await (const group of entries) {
+    for (const entry of group) {
+      const line = lines.next(entry);
+      if (options.records === true) await writeWithRecords(out, line, report);
+      else out.json(line);
+    }
+    if (out.isFull) await out.flush();
+  }
+  return exitCode;
+}
+
+/** An entry or a part of one. `records` is their batch. */
+interface Line {
+  readonly [name: string]: unknown;
+  readonly parts?: readonly Line[];
+  readonly records?: Uint8Array;
+}
+
+/** Writes record by record, because those of one entry may not fit into a string. */
+async function writeWithRecords(
+  out: Output,
+  { parts, records, ...facts }: Line,
+  report: (error: ProglogError) => void,
+  suffix = "\n",
+): Promise<void> {
+  out.text(jsonOf(facts).slice(0, -1));
+  if (parts !== undefined) {
+    out.text(',"parts":[');
+    for (const [index, part] of parts.entries()) {
+      await writeWithRecords(out, part, report, index < parts.length - 1 ? "," : "");
+    }
+    out.text("]");
+  }
+  try {
+    if (records !== undefined) await writeRecords(out, records);
+  } catch (error) {
+    if (!isUnreadable(error)) throw error;
+    out.text(`,"unreadable":${JSON.stringify(error.code)}`);
+    report(error);
+  }
+  out.text(`}${suffix}`);
+}
+
+async function writeRecords(out: Output, batch: Uint8Array): Promise<void> {
+  const cursor = await openBatch(batch);
+  out.text(',"records":[');
+  while (cursor.next()) await writeRecord(out, cursor, cursor.unreadBytes > 0 ? "," : "");
+  out.text("]");
+}
+
+/** The topics before the first entry, as far as they are readable. */
+async function topicsAtStart(log: Log): Promise<TopicTable> {
+  const topics = new TopicTable();
+  const marker = await log.prefixMarker();
+  if (marker !== undefined) topics.restore(topicsIn(marker.state));
+  return topics;
+}
+
+/** Describes entries one after another. Follows the topics, because entries have only their ids. */
+class EntryLines {
+  readonly #log: Log;
+  readonly #topics: TopicTable;
+  readonly #withRecords: boolean;
+
+  constructor(log: Log, topics: TopicTable, withRecords: boolean) {
+    this.#log = log;
+    this.#topics = topics;
+    this.#withRecords = withRecords;
+  }
+
+  next(entry: Entry): Line {
+    const { index, term, baseOffset, appendedAt, recordCount, payload } = entry;
+    const type = TYPE_NAMES.get(entry.type);
+    const line = { index, term, type, baseOffset, appendedAt, recordCount, bytes: payload.length };
+    const content = this.#contentOf(entry);
+    this.#topics.apply(entry);
+    return { ...line, ...content };
+  }
+
+  #contentOf({ type, payload }: Entry): object {
+    if (type === ENTRY_TYPE.records) return this.#batch(payload);
+    if (type === ENTRY_TYPE.topic) return this.#change(decodeTopicChange(payload));
+    if (type === ENTRY_TYPE.topicRecords) {
+      const parts = partsOf(payload).map((part) => {
+        const { baseOffset, recordCount } = readBatchHeader(part.batch);
+        const { length: bytes } = part.batch;
+        const facts = { baseOffset, recordCount, bytes };
+        return { ...this.#nameOf(part), ...facts, ...this.#batch(part.batch) };
+      });
+      return { parts };
+    }
+    if (type !== ENTRY_TYPE.removal) return {};
+    const { removals, erasures } = decodeRemovals(payload);
+    return {
+      ...(removals.length > 0 && {
+        removals: removals.map((removal) => {
+          const { offset: lowestOffset, removedBytes } = removal;
+          return { ...this.#nameOf(removal), lowestOffset, removedBytes };
+        }),
+      }),
+      ...(erasures.length > 0 && {
+        erasures: erasures.map((erasure) => {
+          const { from, to } = erasure;
+          return { ...this.#nameOf(erasure), from, to };
+        }),
+      }),
+    };
+  }
+
+  #change(change: TopicChange): object {
+    const { kind, ...facts } = change;
+    const topic = change.kind === "create" ? change.name : this.#topicName(change.topicId);
+    return { change: kind, topic, ...facts, name: undefined };
+  }
+
+  #nameOf({ topicId, partition }: PartitionId): object {
+    return { topic: this.#topicName(topicId), topicId, partition };
+  }
+
+  /** Undefined if the entry that created the topic is damaged, and the topic was deleted. */
+  #topicName(id: number): string | undefined {
+    return (this.#topics.withId(id) ?? this.#log.topics.withId(id))?.name;
+  }
+
+  #batch(batch: Uint8Array): object {
+    if (isEmptiedBatch(batch)) return { removed: true };
+    const { producerId, producerEpoch, baseSequence, attributes } = readBatchHeader(batch);
+    const stamp = producerId < 0 ? {} : { producerId, producerEpoch, baseSequence };
+    if (!this.#withRecords) return { attributes, ...stamp };
+    return { attributes, ...stamp, records: batch };
+  }
+}

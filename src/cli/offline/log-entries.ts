@@ -1,0 +1,102 @@
+import { isCompressed, ProglogError } from "../../base/index.ts";
+import { inflateBatch, isUnreadable } from "../../compression/index.ts";
+import { ENTRY_TYPE, offsetsOf, partsOf } from "../../log/index.ts";
+import type { DamagedRange, Entry, Log, Partition } from "../../log/index.ts";
+import { READ_BYTES } from "./data-directory.ts";
+
+/** All readable entries in groups. Passes the error of each damaged range to `onDamage`, and continues after it. */
+export async function* readableEntries(
+  log: Log,
+  signal: AbortSignal,
+  onDamage: (error: ProglogError) => void,
+): AsyncGenerator<readonly Entry[], void, undefined> {
+  let ranges: readonly DamagedRange[] | undefined;
+  for (let index = log.firstIndex; index <= log.lastIndex;) {
+    signal.throwIfAborted();
+    let entries: readonly Entry[];
+    try {
+      entries = await log.readEntries(index, { maxBytes: READ_BYTES });
+    } catch (caught) {
+      const error = ProglogError.from(caught);
+      if (error.code !== "DATA_LOSS") throw caught;
+      // The error has the damaged offsets; the indexes are known only after a scan of the log.
+      ranges ??= [...(await log.verify(signal)).values()].flat();
+      const range = ranges.find((each) => each.fromIndex <= index && index <= each.toIndex);
+      if (range === undefined) throw caught;
+      onDamage(error);
+      index = range.toIndex + 1;
+      continue;
+    }
+    yield entries;
+    index = (entries.at(-1)?.index ?? log.lastIndex) + 1;
+  }
+}
+
+/** Records of a topic that should be in the log and are not. */
+export interface TopicGap {
+  readonly topic: string;
+  readonly partition: number;
+  readonly fromOffset: number;
+  /** The first offset after the gap. */
+  readonly toOffset: number;
+}
+
+/** Reads the whole log, and returns the gaps in the offsets of its present topics. */
+export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<TopicGap[]> {
+  if (log.topics.size === 0) return [];
+  const gaps: TopicGap[] = [];
+  /** The next expected offsets. Removed records are not expected. */
+  const expected = new Map<Partition, number>();
+  const found = (partition: Partition, from: number, to: number): void => {
+    const fromOffset = expected.get(partition) ?? partition.lowestOffset;
+    if (from > fromOffset) {
+      const { topic, partition: number } = partition;
+      gaps.push({ topic: topic.name, partition: number, fromOffset, toOffset: from });
+    }
+    expected.set(partition, Math.max(fromOffset, to));
+  };
+  for await (const entries of readableEntries(log, signal, () => undefined)) {
+    for (const { type, payload } of entries) {
+      if (type !== ENTRY_TYPE.topicRecords) continue;
+      for (const part of partsOf(payload)) {
+        const partition = log.topics.partition(part);
+        const { from, to } = offsetsOf(part.batch);
+        if (partition !== undefined) found(partition, from, to);
+      }
+    }
+  }
+  for (const { partitions } of log.topics.all) {
+    for (const each of partitions) found(each, each.nextOffset, each.nextOffset);
+  }
+  return gaps;
+}
+
+/** Records that are stored as their producer sent them, and cannot be decoded. */
+export interface UnreadableBatch extends TopicGap {
+  readonly reason: string;
+}
+
+/** Decodes all compressed batches of the present topics, except deleted and wholly erased ones. */
+export async function findUnreadable(log: Log, signal: AbortSignal): Promise<UnreadableBatch[]> {
+  const found: UnreadableBatch[] = [];
+  if (log.topics.size === 0) return found;
+  for await (const entries of readableEntries(log, signal, () => undefined)) {
+    const parts = entries.flatMap(({ type, payload }) =>
+      type === ENTRY_TYPE.topicRecords ? partsOf(payload) : [],
+    );
+    for (const part of parts.filter(({ batch }) => isCompressed(batch))) {
+      const partition = log.topics.partition(part);
+      const { from, to } = offsetsOf(part.batch);
+      if (partition === undefined || to <= partition.lowestOffset) continue;
+      const [erased] = log.topics.erasures.within(part, { from, to });
+      if (erased?.from === from && erased.to === to) continue;
+      await inflateBatch(part.batch).catch((error: unknown) => {
+        if (!isUnreadable(error)) throw error;
+        const topic = partition.topic.name;
+        const reason = error.message;
+        found.push({ topic, partition: part.partition, fromOffset: from, toOffset: to, reason });
+      });
+    }
+  }
+  return found;
+}

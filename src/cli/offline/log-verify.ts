@@ -1,0 +1,53 @@
+import { EXIT } from "../exit-codes.ts";
+import type { Context } from "../run.ts";
+import { openOffline } from "./data-directory.ts";
+import { findTopicGaps, findUnreadable } from "./log-entries.ts";
+
+/**
+ * Reads the whole log, and prints each damaged range with its file, bytes and lost offsets, and the missing offsets of
+ * topics. Unreadable batches are listed too. They are no damage: the log has what their producer sent.
+ */
+export async function verify(context: Context, directory: string): Promise<number> {
+  const { out, json, signal } = context;
+  await using data = await openOffline(context, directory, "read");
+  const { log } = data;
+  const found = await log.verify(signal);
+  const damage = [...found].flatMap(([file, ranges]) =>
+    ranges.map((range) => ({ file, ...range })),
+  );
+  const topicGaps = await findTopicGaps(log, signal);
+  const unreadable = await findUnreadable(log, signal);
+  const isWhole = damage.length === 0 && topicGaps.length === 0;
+  const { lowestOffset, syncedOffset: nextOffset, sizeBytes, segmentCount, firstIndex } = log;
+  if (json) {
+    const { tornBytes, stateLost } = log.recovery;
+    const size = { segmentCount, sizeBytes, firstIndex, nextIndex: log.lastIndex + 1 };
+    out.json({
+      ...size,
+      lowestOffset,
+      nextOffset,
+      tornBytes,
+      stateLost,
+      damage,
+      topicGaps,
+      ...(unreadable.length > 0 && { unreadable }),
+    });
+  } else {
+    for (const { file, position, endPosition, fromOffset, toOffset } of damage) {
+      const lost = `offsets ${fromOffset} to ${toOffset - 1} are lost`;
+      const what = toOffset > fromOffset ? lost : "no record is lost";
+      out.line(`${file}: bytes ${position} to ${endPosition} are damaged: ${what}`);
+    }
+    for (const { topic, partition, fromOffset, toOffset } of topicGaps) {
+      const lost = `offsets ${fromOffset} to ${toOffset - 1} are lost`;
+      out.line(`topic ${topic}, partition ${partition}: ${lost}`);
+    }
+    for (const { topic, partition, reason } of unreadable) {
+      out.line(`topic ${topic}, partition ${partition}: ${reason}`);
+    }
+    const extent = `${segmentCount} segments, ${sizeBytes} bytes, ${nextOffset - lowestOffset} offsets`;
+    const where = nextOffset > lowestOffset ? ` (${lowestOffset} to ${nextOffset - 1})` : "";
+    out.line(`${isWhole ? "whole" : "DAMAGED"}: ${extent}${where}`);
+  }
+  return isWhole ? EXIT.done : EXIT.failed;
+}

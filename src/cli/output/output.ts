@@ -1,0 +1,143 @@
+import { printableLines, ProglogError } from "../../base/index.ts";
+import type { Host } from "../host.ts";
+
+/** Small writes are collected up to this size, for at most one turn of the event loop. */
+const CHUNK_BYTES = 64 * 1024;
+
+/**
+ * Standard output, for data only. Lines are collected into large writes. When the reader has closed the pipe
+ * (`proglog consume | head`) or a write fails (a full disk, which sets `failure`), `onClosed` is called once and later
+ * writes are dropped.
+ *
+ * Control characters are printed as escapes such as \u001b, because a record or a name could otherwise change the
+ * display or send input. That includes text and JSON in a pipe, which often ends at a terminal. Only `write` passes
+ * bytes to pipes and files unchanged.
+ */
+export class Output {
+  readonly #stream: Host["stdout"];
+  #parts: Buffer[] = [];
+  #partsBytes = 0;
+  #scheduled: NodeJS.Immediate | undefined;
+  #unwritten = 0;
+  #drained: (() => void)[] = [];
+  #closed = false;
+  #failure: ProglogError | undefined;
+
+  constructor(stream: Host["stdout"], onClosed: () => void) {
+    this.#stream = stream;
+    stream.on("error", (error: NodeJS.ErrnoException) => {
+      if (this.#closed) return;
+      this.#closed = true;
+      if (error.code !== "EPIPE") this.#failure = unwritable(error);
+      this.#wakeAll();
+      onClosed();
+    });
+  }
+
+  /** The reader has closed the pipe, or a write failed. Later writes are dropped. */
+  get isClosed(): boolean {
+    return this.#closed;
+  }
+
+  get failure(): ProglogError | undefined {
+    return this.#failure;
+  }
+
+  /** Adds text, as UTF-8, or bytes. Does not wait, so that many small records are cheap. */
+  write(data: string | Uint8Array): void {
+    this.#add(this.#stream.isTTY === true ? shown(data) : bytesOf(data));
+  }
+
+  /** Adds text for people, or a JSON text, whose value the escapes do not change. */
+  line(text: string): void {
+    this.#add(Buffer.from(`${printableLines(text)}\n`));
+  }
+
+  /** The same for a part of a line. */
+  text(text: string): void {
+    this.#add(Buffer.from(printableLines(text)));
+  }
+
+  /** Writes one line of JSON. Names become `snake_case`, as in the HTTP API. */
+  json(value: unknown): void {
+    this.line(jsonOf(value));
+  }
+
+  /** Whether a loop should `await flush()` before the next write. */
+  get isFull(): boolean {
+    return this.#unwritten > 4 * CHUNK_BYTES;
+  }
+
+  /** Resolves when the operating system has all data, or when the output is closed. */
+  async flush(): Promise<void> {
+    this.#send();
+    if (this.#unwritten === 0 || this.#closed) return;
+    await new Promise<void>((resolve) => this.#drained.push(resolve));
+  }
+
+  #add(part: Buffer): void {
+    if (this.#closed) return;
+    this.#parts.push(part);
+    this.#partsBytes += part.length;
+    if (this.#partsBytes >= CHUNK_BYTES) this.#send();
+    else this.#scheduled ??= setImmediate(() => this.#send());
+  }
+
+  #send(): void {
+    if (this.#scheduled !== undefined) clearImmediate(this.#scheduled);
+    this.#scheduled = undefined;
+    if (this.#partsBytes === 0 || this.#closed) return;
+    const chunk = Buffer.concat(this.#parts, this.#partsBytes);
+    this.#parts = [];
+    this.#partsBytes = 0;
+    this.#unwritten += chunk.length;
+    this.#stream.write(chunk, () => {
+      this.#unwritten -= chunk.length;
+      if (this.#unwritten === 0) this.#wakeAll();
+    });
+  }
+
+  #wakeAll(): void {
+    const waiting = this.#drained;
+    this.#drained = [];
+    for (const wake of waiting) wake();
+  }
+}
+
+function bytesOf(data: string | Uint8Array): Buffer {
+  if (typeof data === "string") return Buffer.from(data);
+  return Buffer.from(data.buffer, data.byteOffset, data.byteLength);
+}
+
+function shown(data: string | Uint8Array): Buffer {
+  return Buffer.from(printableLines(bytesOf(data).toString()));
+}
+
+function unwritable(cause: Error): ProglogError {
+  const message = `standard output cannot be written: ${cause.message}`;
+  return new ProglogError("STORAGE_FAILED", message, { cause });
+}
+
+/** Fields whose objects have names that users chose: the settings of a topic, and the tags of a member. */
+const NAMED_BY_USERS: ReadonlySet<string> = new Set(["settings", "tags"]);
+
+/** The text of `Output.json`. */
+export function jsonOf(value: unknown): string {
+  return JSON.stringify(namesInSnakeCase(value));
+}
+
+function namesInSnakeCase(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(namesInSnakeCase);
+  if (typeof value !== "object" || value === null) return value;
+  return Object.fromEntries(
+    Object.entries(value).map(([name, field]) => [
+      inSnakeCase(name),
+      NAMED_BY_USERS.has(name) ? field : namesInSnakeCase(field),
+    ]),
+  );
+}
+
+/** `baseOffset` → `base_offset`. */
+export function inSnakeCase(name: string): string {
+  return name.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`);
+}

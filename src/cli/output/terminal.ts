@@ -1,0 +1,112 @@
+import { styleText } from "node:util";
+import { printable } from "../../base/index.ts";
+import type { LogLevel, Observer } from "../../base/index.ts";
+import type { Host } from "../host.ts";
+
+const LEVELS: readonly LogLevel[] = ["debug", "info", "warn", "error"];
+
+/**
+ * Standard error: text for people, or JSON lines for programs. All messages of commands are written here, with
+ * unprintable characters escaped, so that quoted text cannot control the terminal or add lines.
+ */
+export class Terminal {
+  readonly #stderr: Host["stderr"];
+  /** Only on a terminal, and not if `NO_COLOR` is set (https://no-color.org). */
+  readonly #hasColour: boolean;
+
+  constructor({ stderr, env }: Pick<Host, "stderr" | "env">) {
+    this.#stderr = stderr;
+    this.#hasColour = stderr.isTTY === true && (env["NO_COLOR"] ?? "") === "";
+  }
+
+  /** Writes one line without a prefix. */
+  line(text: string): void {
+    this.#stderr.write(`${printable(text)}\n`);
+  }
+
+  json(value: unknown): void {
+    this.line(JSON.stringify(value));
+  }
+
+  /** Writes each text as a line that begins with `proglog: `. */
+  say(...lines: readonly string[]): void {
+    for (const text of lines) this.line(`proglog: ${text}`);
+  }
+
+  /** Like `say`, in yellow. */
+  warn(...lines: readonly string[]): void {
+    this.#inColour("yellow", lines);
+  }
+
+  /** Like `say`, in red, for errors. */
+  complain(...lines: readonly string[]): void {
+    this.#inColour("red", lines);
+  }
+
+  #inColour(colour: "yellow" | "red", lines: readonly string[]): void {
+    for (const text of lines) {
+      const shown = printable(text);
+      this.#stderr.write(`proglog: ${this.#hasColour ? styleText(colour, shown) : shown}\n`);
+    }
+  }
+
+  progress(): Progress {
+    return new Progress(this.#stderr);
+  }
+
+  /** Prints log events of at least the level `least`. */
+  observer(least: LogLevel, json: boolean): Observer {
+    const rank = LEVELS.indexOf(least);
+    return {
+      log: (level, event, fields = {}) => {
+        if (LEVELS.indexOf(level) < rank) return;
+        if (json) {
+          this.json({ level, time: Date.now(), event, ...fields });
+          return;
+        }
+        const facts = Object.entries(fields)
+          .filter(([, value]) => value !== undefined)
+          .map(([name, value]) => ` ${name}=${quoted(String(value))}`);
+        this.say(`${level} ${event}${facts.join("")}`);
+      },
+      count: () => undefined,
+      gauge: () => undefined,
+      measure: () => undefined,
+    };
+  }
+}
+
+/** Adds quotes if the value has spaces or special characters. */
+export function quoted(value: string): string {
+  return /^[\w.:/@+-]+$/.test(value) ? value : JSON.stringify(value);
+}
+
+/** A progress line that is overwritten. Nothing is written unless standard error is a terminal. */
+export class Progress {
+  readonly #stderr: Host["stderr"];
+  /** Standard error is a terminal. */
+  readonly isShown: boolean;
+  #shownAt = 0;
+  #hasLine = false;
+
+  constructor(stderr: Host["stderr"]) {
+    this.#stderr = stderr;
+    this.isShown = stderr.isTTY === true;
+  }
+
+  /** Shows at most ten texts a second. `text` is called only if its result is shown. */
+  show(text: () => string): void {
+    if (!this.isShown || performance.now() - this.#shownAt < 100) return;
+    // A paused terminal should get only the newest text when it continues.
+    if (this.#stderr.writableLength > 0) return;
+    this.#shownAt = performance.now();
+    this.#hasLine = true;
+    this.#stderr.write(`\r\u001b[K${text()}`);
+  }
+
+  /** Removes the line. */
+  clear(): void {
+    if (this.#hasLine) this.#stderr.write("\r\u001b[K");
+    this.#hasLine = false;
+  }
+}

@@ -1,0 +1,25 @@
+import { LOG_SERVICE } from "../../api/index.ts";
+
+/** The servers that a call may go to. */
+export type Route = "leader" | "follower" | "any";
+
+/**
+ * The key for the route in a call's pick information. grpc-js does not pass the method to a picker.
+ */
+export const ROUTE_KEY = "proglog.route";
+
+/**
+ * Appends go to the leader, and reads to followers. `GetOffsets` also goes to followers: on a
+ * learner that is still copying the log, the log would seem too short. Other calls go to any
+ * server.
+ */
+export function routeOf(path: string): Route {
+  const [, service, method = ""] = path.split("/");
+  if (service !== LOG_SERVICE) return "any";
+  if (method.startsWith("Produce") || method === "CreateProducer") return "leader";
+  return method.startsWith("Consume") || method === "GetOffsets" ? "follower" : "any";
+}
+
+export function isRoute(word: string | undefined): word is Route {
+  return word === "leader" || word === "follower" || word === "any";
+}

@@ -1,0 +1,148 @@
+import {
+  type ConsumeBatchResponse,
+  decodeConsumeBatchResponse,
+  encodeConsumeRequest,
+  type RequestedTopic,
+} from "../../api/index.ts";
+import {
+  batchEndOffset,
+  type BatchHeader,
+  type ErrorCode,
+  isIncompleteBatch,
+  ProglogError,
+  readBatchHeader,
+  splitBatches,
+} from "../../base/index.ts";
+import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
+import { Backoff, type RetryPolicy } from "../retry.ts";
+
+/** The offsets to read: from `from` up to but not including `end`. */
+export interface ReadRange extends RequestedTopic {
+  readonly from: number;
+  /** Infinity: wait for new records at the end of the log. */
+  readonly end: number;
+  /** Continue after the offset that was the end of the log at the start. */
+  readonly follow: boolean;
+  readonly linearizable: boolean;
+  readonly minOffset: number | undefined;
+  readonly signal: AbortSignal | undefined;
+}
+
+/**
+ * Reads the batches of a range as the server stores them, one array for each message.
+ *
+ * After a broken connection, reading continues at the next offset. Batches cover all offsets, also
+ * those without a record, so no record is skipped or repeated as long as the log is the same. To
+ * detect a log that was restored from an older copy, the last batch is requested again and compared.
+ *
+ * A partitioned server does not notice the partition at once. If a server sends nothing for
+ * `patienceMs` although the records exist, the client tries another one. If there is no leader for
+ * that long, reading fails.
+ */
+export async function* readBatches(
+  connection: Connection,
+  range: ReadRange,
+  retry: RetryPolicy,
+  patienceMs: number,
+): AsyncGenerator<readonly Uint8Array[], void, undefined> {
+  const backoff = new Backoff(retry);
+  let next = range.from;
+  let progressedMs = performance.now();
+  let seen: BatchHeader | undefined;
+  // After a deletion, another topic may have the name. Its offsets mean other records.
+  let { topicEpoch } = range;
+  while (next < range.end) {
+    let known = seen;
+    const offset = known === undefined ? next : next - 1;
+    const maxRecords = Number.isFinite(range.end) ? range.end - offset : 0;
+    const asked = { ...range, topicEpoch, offset, maxRecords, maxBytes: 0 };
+    const request = encodeConsumeRequest(asked);
+    const { call, release } = connection.readStream("ConsumeBatches", request, range);
+    const beganMs = performance.now();
+    let failure: ProglogError;
+    let overdue: NodeJS.Timeout | undefined;
+    const wait = (): void => {
+      // At the end of the log there may be no new record for any length of time.
+      if (range.follow) return;
+      const message = `${serverOf(call)} has not sent offset ${next} for ${patienceMs} ms`;
+      const error = new ProglogError("UNAVAILABLE", message);
+      overdue = setTimeout(() => call.destroy(error), patienceMs);
+    };
+    try {
+      wait();
+      for await (const message of call as AsyncIterable<Buffer>) {
+        const response = decodeAnswer(decodeConsumeBatchResponse, message);
+        const batches = batchesOf(response, known === undefined ? next : offset);
+        ({ topicEpoch } = response);
+        if (known !== undefined) {
+          const again = batches.shift();
+          if (again === undefined) continue;
+          const isSame = isIncompleteBatch(again) || isSameBatch(readBatchHeader(again), known);
+          known = undefined;
+          if (!isSame) throw wasSetBack(next - 1);
+          // Batches without records may have been merged.
+          if (batchEndOffset(again) > next) batches.unshift(again);
+        }
+        const last = batches.at(-1);
+        if (last === undefined) continue;
+        clearTimeout(overdue);
+        backoff.reset();
+        next = batchEndOffset(last);
+        seen = readBatchHeader(last);
+        yield batches;
+        if (next >= range.end) return;
+        progressedMs = performance.now();
+        wait();
+      }
+      if (next >= range.end) return;
+      throw new ProglogError("UNAVAILABLE", `${serverOf(call)} ended the stream`);
+    } catch (caught) {
+      const error = connection.errorOf(caught, range.signal);
+      if (known !== undefined && GONE.includes(error.code)) {
+        // The last batch was deleted. The batches after it may still exist.
+        seen = undefined;
+        continue;
+      }
+      // Without this, occasional restarts over months would use up the attempts. A long-lived
+      // stream counts as progress.
+      if (range.follow && performance.now() - beganMs > patienceMs) backoff.reset();
+      const isOverdue = !range.follow && performance.now() - progressedMs > patienceMs;
+      const isLeaderless = error.code === "NOT_LEADER" && isOverdue;
+      if (!error.retryable || isLeaderless || backoff.failed(error)) throw error;
+      failure = error;
+    } finally {
+      clearTimeout(overdue);
+      release();
+    }
+    await backoff.wait(failure, range.signal);
+  }
+}
+
+/**
+ * Errors of a server that no longer has the last batch: it was deleted by retention, or is damaged.
+ */
+const GONE: readonly ErrorCode[] = ["OFFSET_OUT_OF_RANGE", "DATA_LOSS"];
+
+function isSameBatch(one: BatchHeader, other: BatchHeader): boolean {
+  const { baseOffset, leaderEpoch, crc } = other;
+  return one.baseOffset === baseOffset && one.leaderEpoch === leaderEpoch && one.crc === crc;
+}
+
+function wasSetBack(offset: number): ProglogError {
+  const message = `the log was restored from an older copy: offset ${offset} now has another record than the one read before`;
+  return new ProglogError("DATA_LOSS", message, { details: { offset: String(offset) } });
+}
+
+/** The batches of one message. Throws unless they continue at `next`. */
+function batchesOf(response: ConsumeBatchResponse, next: number): Uint8Array[] {
+  const batches = decodeAnswer(splitBatches, response.batches);
+  let end = next;
+  for (const batch of batches) {
+    const { baseOffset } = readBatchHeader(batch);
+    if (baseOffset > end || batchEndOffset(batch) <= end) {
+      throw new ProglogError("INTERNAL", `the server sent offset ${baseOffset} instead of ${end}`);
+    }
+    end = batchEndOffset(batch);
+  }
+  return batches;
+}

@@ -1,0 +1,87 @@
+import { readableBatchBytesMax, readableHeadersMax } from "../base/limits.ts";
+
+export * from "../api/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** The size after which such a message is sent, so that the server can start early. */
+export const produceGroupBytesMax: number = 256 * KiB;
+/** After this time, a client opens a new stream for them: the leader may have changed. */
+export const produceGroupsMs = 5_000;
+/** A stream without pending requests is closed after this time, so that the program can end. */
+export const produceGroupsIdleMs = 100;
+/** A gRPC answer: the largest record of a compressed batch, with the tags of its headers. */
+export const grpcAnswerBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
+/** A unary call of a client, including all attempts. */
+export const callTimeoutMs = 30_000;
+/** Concurrent calls of a client. All of them fail if the connection is lost. */
+export const clientCallsMax = 1_000;
+/** Partitions whose last own append a client remembers, so that it reads what it has written. */
+export const clientPartitionsMax = 10_000;
+/** One attempt of a call that may be repeated, if the server does not answer. */
+export const attemptTimeoutMs = 10_000;
+/** The minimum time for an attempt. A shorter one could only make a known outcome unknown. */
+export const attemptTimeMsMin = 200;
+/** Servers to which a client connects. Protects against wrong server lists. */
+export const clientServersMax = 64;
+/**
+ * The time to connect to a server before the client uses others and connects again, because the
+ * server's name may have a new address. Each further attempt may take twice as long, up to the
+ * second value.
+ */
+export const clientConnectTimeoutMs = 5_000;
+export const clientConnectTimeoutMsMax = 20_000;
+/**
+ * The interval at which a client updates the server list: normally, and (from the minimum to the
+ * maximum) while it cannot reach a leader.
+ */
+export const serversIntervalMs = 10_000;
+export const serversRetryMsMin = 100;
+export const serversRetryMsMax = 2_000;
+/** How long a client avoids a server that announced its shutdown but stays connected. */
+export const leavingPassedOverMs = 2_000;
+/** The timeout of a server list request. */
+export const serversTimeoutMs = 2_000;
+/** The interval of a client's certificate checks. A change takes effect after two checks. */
+export const clientFileCheckIntervalMs = 1_000;
+/** Interval and timeout of pings on a client's gRPC connection with calls but no traffic. */
+export const clientKeepaliveIntervalMs = 5_000;
+export const clientKeepaliveTimeoutMs = 5_000;
+/**
+ * The maximum delay before a lost connection is reopened, so that a returning server is found
+ * within about a second.
+ */
+export const reconnectDelayMsMax = 1_000;
+/** The maximum delay after `NOT_LEADER`, because elections take less than a second. */
+export const leaderRetryDelayMsMax = 250;
+/** Retries of all calls of a client: per second, and at once after a quiet period. */
+export const retriesPerSecondMax = 200;
+export const retriesBurstMax = 50;
+/** After this time without an answer, a producer repeats its batches on a new stream. */
+export const producerStallMsMin = 3_000;
+/** The total time without an answer after which a producer gives up. */
+export const deliveryTimeoutMs = 60_000;
+/** The size at which the client's producer sends a batch. */
+export const producerBatchBytesMax: number = 256 * KiB;
+/** Accepted records that are not durable yet. Above this, `send` waits. */
+export const producerBufferBytesMax: number = 8 * MiB;
+/**
+ * Records in a producer's buffer of default size; a larger buffer may hold proportionally more. An
+ * empty record needs 8 bytes in its batch, but up to 1 KiB of memory until it is acknowledged.
+ */
+export const producerBufferRecordsMax = 100_000;
+/** Calls of `send` that may wait for space in one producer; further ones are refused. */
+export const producerWaitingMax = 10_000;
+/** Data that a server may send before the client reads it (HTTP/2 window). */
+export const clientWindowBytes: number = 1 * MiB;
+/** The time to find out whether a server that closes the connection requires TLS. */
+export const tlsProbeTimeoutMs = 2_000;
+/**
+ * The number of consecutive connections closed after the TLS handshake that a client interprets as
+ * a refused certificate. A single one may come from a server that is stopping.
+ */
+export const tlsHangUpsMin = 2;
+
+/** Unanswered batches of a client's producer that writes to many topics. */
+export const producerBatchesSentMax = 512;

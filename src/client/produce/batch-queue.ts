@@ -1,0 +1,319 @@
+import {
+  type BatchAnswer,
+  encodeProduceBatchHead,
+  partitionKey,
+  type RequestedTarget,
+} from "../../api/index.ts";
+import {
+  assert,
+  type BatchBuilder,
+  Deque,
+  type ProducerIdentity,
+  type ProducerStamp,
+  ProglogError,
+  type RecordInput,
+  recordSize,
+} from "../../base/index.ts";
+import * as limits from "../limits.ts";
+import { Builders } from "./batch-builders.ts";
+import { Lane, PendingBatch, Sent, withOutcome } from "./pending-batch.ts";
+
+const SEQUENCES = 2 ** 31;
+
+export interface BatchQueueOptions {
+  /** Where records without a target of their own go. */
+  readonly target: RequestedTarget;
+  /** A batch is sealed when it reaches this size. */
+  readonly batchBytesMax: number;
+  /** Bytes of the batches that are not acknowledged yet. */
+  readonly bufferBytesMax: number;
+}
+
+/**
+ * The buffer of a producer, in the order of sending: batches in flight, sealed batches, and the open
+ * batch of each partition, which takes records.
+ *
+ * - Batches are kept until they are answered, so that all of them can be sent again.
+ * - A batch is sealed once: it is sent again with the same bytes, and so with the same sequence.
+ * - The buffer is bounded in bytes and in records. It exceeds `bufferBytesMax` only for a single larger record.
+ */
+export class BatchQueue {
+  readonly #options: BatchQueueOptions;
+  readonly #own: Lane;
+  readonly #ownKey: string;
+  /** The other partitions that this producer has written to. */
+  readonly #others = new Map<string, Lane>();
+  readonly #builders: Builders;
+  readonly #sealed = new Deque<PendingBatch>();
+  #sealedBytes = 0;
+  #sealedRecords = 0;
+  /** The partitions with an open batch, in the order in which the batches were opened. */
+  readonly #open = new Set<Lane>();
+  #openBytes = 0;
+  #openRecords = 0;
+  readonly #recordsMax: number;
+  /** The number of sealed batches, from the first, that are sent and not answered. */
+  #sentCount = 0;
+  #stamping: "unknown" | "none" | ProducerIdentity = "unknown";
+  /**
+   * Message buffers for reuse. Allocating thousands of new ones per second makes garbage collection
+   * the largest cost.
+   */
+  readonly #spare: Buffer[] = [];
+  readonly #spareBytes: number;
+  /** The time read in this turn of the event loop; 0: not read yet. */
+  #turnMs = 0;
+  /** Batches sealed so far. */
+  sealedTotal = 0;
+
+  constructor(options: BatchQueueOptions) {
+    this.#options = options;
+    this.#own = new Lane(options.target);
+    this.#ownKey = partitionKey(options.target);
+    this.#builders = new Builders(options.batchBytesMax);
+    const { producerBufferBytesMax, producerBufferRecordsMax } = limits;
+    this.#recordsMax =
+      producerBufferRecordsMax * Math.max(1, options.bufferBytesMax / producerBufferBytesMax);
+    const { target, batchBytesMax } = options;
+    const head = encodeProduceBatchHead(target, batchBytesMax, Number.MAX_SAFE_INTEGER);
+    this.#spareBytes = head.length + batchBytesMax;
+  }
+
+  /**
+   * Sets the producer's identity. No batch can be sealed before this call, because the stamp is
+   * part of the batch.
+   */
+  stampWith(identity: ProducerIdentity | undefined): void {
+    this.#stamping = identity ?? "none";
+  }
+
+  /**
+   * The next batch must be appended at this offset, and each later one at the offset that follows.
+   * This does not apply to records with a target of their own.
+   */
+  expectOffset(offset: number): void {
+    assert(this.isEmpty, "the expected offset is part of a sealed batch");
+    this.#own.expectedOffset = offset;
+  }
+
+  get isStamping(): boolean {
+    return this.#stamping !== "unknown";
+  }
+
+  get isEmpty(): boolean {
+    return this.#sealed.length === 0 && this.#open.size === 0;
+  }
+
+  /** Records in open batches. */
+  get openCount(): number {
+    return this.#openRecords;
+  }
+
+  /** Batches that were sent and are not answered. */
+  get sentCount(): number {
+    return this.#sentCount;
+  }
+
+  /** When these batches are settled, all are. Sealed batches settle in order. */
+  get newest(): readonly PendingBatch[] {
+    const sealed = this.#sealed.peekLast();
+    const newest = sealed === undefined ? [] : [sealed];
+    for (const { open } of this.#open) if (open !== undefined) newest.push(open);
+    return newest;
+  }
+
+  /**
+   * Adds a record; returns undefined if the buffer is full. Throws if the record does not fit into
+   * any batch. `target` is a partition other than the producer's own.
+   */
+  put(record: RecordInput, target?: RequestedTarget): Sent | undefined {
+    if (this.#sealedRecords + this.#openRecords >= this.#recordsMax) return undefined;
+    const bytes = this.#sealedBytes + this.#openBytes + recordSize(record);
+    if (bytes > this.#options.bufferBytesMax && !this.isEmpty) return undefined;
+    const nowMs = record.timestampMs ? 0 : this.#now();
+    const lane = target === undefined ? this.#own : this.#laneOf(target);
+    if (target?.create === true && lane.target.create !== true) {
+      lane.target = { ...lane.target, create: true };
+    }
+    if (!this.#add(lane, record, nowMs)) {
+      if (!this.isStamping) return undefined;
+      this.#seal(lane);
+      const isAdded = this.#add(lane, record, nowMs);
+      assert(isAdded, "an empty batch takes any legal record");
+    }
+    if (lane.open === undefined) {
+      lane.open = new PendingBatch(lane);
+      this.#open.add(lane);
+    }
+    return new Sent(lane.open, (lane.builder as BatchBuilder).count - 1);
+  }
+
+  #add(lane: Lane, record: RecordInput, nowMs: number): boolean {
+    lane.builder ??= this.#builders.take();
+    const { builder } = lane;
+    const sizeBefore = builder.count === 0 ? 0 : builder.size;
+    if (!builder.add(record, nowMs)) return false;
+    this.#openBytes += builder.size - sizeBefore;
+    this.#openRecords += 1;
+    return true;
+  }
+
+  #laneOf(target: RequestedTarget): Lane {
+    const key = partitionKey(target);
+    if (key === this.#ownKey) return this.#own;
+    let lane = this.#others.get(key);
+    if (lane !== undefined) return lane;
+    if (this.#others.size >= limits.partitionsMax) {
+      const message = `a producer can write to ${limits.partitionsMax} partitions: open another producer`;
+      throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
+    }
+    lane = new Lane(target);
+    this.#others.set(key, lane);
+    return lane;
+  }
+
+  /**
+   * The next message to send. Open batches are sealed only if they are due. Undefined also if too many
+   * batches for the same partition are unanswered.
+   */
+  take(isDue: boolean): Buffer | undefined {
+    if (this.#sentCount === this.#sealed.length && isDue) {
+      for (const lane of [...this.#open]) this.#seal(lane);
+    }
+    const batch = this.#sealed.at(this.#sentCount);
+    if (batch === undefined || batch.lane.sentCount >= limits.producerBatchesMax) return undefined;
+    this.#sentCount += 1;
+    batch.lane.sentCount += 1;
+    batch.openAttempts += 1;
+    return batch.message;
+  }
+
+  /** Settles the oldest batch that was sent, and returns where it went. */
+  answer(answer: BatchAnswer): RequestedTarget {
+    const batch = this.#sentCount > 0 ? this.#sealed.peek() : undefined;
+    if (batch?.recordCount !== answer.recordCount) {
+      throw new ProglogError(
+        "INTERNAL",
+        "the server acknowledged another number of records than the oldest batch has",
+      );
+    }
+    this.#forget(1);
+    batch.settle({ answer });
+    this.#reuse(batch);
+    return batch.lane.target;
+  }
+
+  #reuse({ message, isSentAgain }: PendingBatch): void {
+    // grpc-js may still hold a message that was sent again, for the stream that broke.
+    if (message === undefined || isSentAgain) return;
+    if (message.buffer.byteLength !== this.#spareBytes) return;
+    if (this.#spare.length < limits.producerBatchesMax)
+      this.#spare.push(Buffer.from(message.buffer));
+  }
+
+  /** After a broken stream: all unanswered batches are sent again. */
+  rewind(error: ProglogError): void {
+    this.#closeAttempts(error);
+    for (const batch of this.#sealed.slice(0, this.#sentCount)) {
+      batch.isSentAgain = true;
+      batch.lane.sentCount = 0;
+    }
+    this.#sentCount = 0;
+  }
+
+  /** Fails the batches that were sent. It is unknown whether they were appended. */
+  failSent(error: ProglogError): void {
+    for (const batch of this.#forget(this.#sentCount)) batch.settle({ error });
+  }
+
+  /**
+   * Fails all batches, each with its own outcome. Returns true if it is certain that none was
+   * appended.
+   */
+  failAll(error: ProglogError): boolean {
+    this.#closeAttempts(error);
+    const batches = this.#forget(this.#sealed.length);
+    for (const lane of this.#open) {
+      if (lane.open !== undefined) batches.push(lane.open);
+      lane.open = undefined;
+      lane.builder = undefined;
+    }
+    this.#open.clear();
+    this.#openBytes = 0;
+    this.#openRecords = 0;
+    let isCertain = true;
+    for (const batch of batches) {
+      const notAppended = batch.openAttempts === 0;
+      isCertain &&= notAppended;
+      batch.settle({ error: withOutcome(error, notAppended) });
+    }
+    return isCertain;
+  }
+
+  /** If the error says that nothing was appended, that holds for all unanswered batches. */
+  #closeAttempts({ notAppended }: ProglogError): void {
+    if (!notAppended) return;
+    for (const batch of this.#sealed.slice(0, this.#sentCount)) batch.openAttempts -= 1;
+  }
+
+  /** Reads the clock once per turn of the event loop: a read per record is measurably slow. */
+  #now(): number {
+    if (this.#turnMs === 0) {
+      this.#turnMs = Date.now();
+      setImmediate(() => {
+        this.#turnMs = 0;
+      });
+    }
+    return this.#turnMs;
+  }
+
+  #forget(count: number): PendingBatch[] {
+    const batches = this.#sealed.slice(0, count);
+    for (const [at, { message, recordCount, lane }] of batches.entries()) {
+      this.#sealed.shift();
+      this.#sealedBytes -= message?.length ?? 0;
+      this.#sealedRecords -= recordCount;
+      if (at < this.#sentCount) lane.sentCount -= 1;
+    }
+    this.#sentCount = Math.max(0, this.#sentCount - count);
+    return batches;
+  }
+
+  #seal(lane: Lane): void {
+    const { open: batch, builder } = lane;
+    if (batch === undefined || builder === undefined || !this.isStamping) return;
+    batch.recordCount = builder.count;
+    const { size } = builder;
+    const head = encodeProduceBatchHead(lane.target, size, lane.expectedOffset);
+    if (lane.expectedOffset !== undefined) lane.expectedOffset += batch.recordCount;
+    const message = this.#allocate(head.length + size);
+    message.set(head);
+    builder.finishInto(message, head.length, { stamp: this.#nextStamp(lane, batch.recordCount) });
+    batch.message = message;
+    this.#sealed.push(batch);
+    this.#sealedBytes += message.length;
+    this.#sealedRecords += batch.recordCount;
+    this.#open.delete(lane);
+    this.#openBytes -= size;
+    this.#openRecords -= batch.recordCount;
+    lane.open = undefined;
+    lane.builder = undefined;
+    this.#builders.release(builder);
+    this.sealedTotal += 1;
+  }
+
+  #allocate(bytes: number): Buffer {
+    // Thousands of small batches for many topics would need too much memory in such buffers.
+    const isSmall = this.#others.size > 0 && 4 * bytes < this.#spareBytes;
+    if (bytes > this.#spareBytes || isSmall) return Buffer.allocUnsafeSlow(bytes);
+    const spare = this.#spare.pop() ?? Buffer.allocUnsafeSlow(this.#spareBytes);
+    return spare.subarray(0, bytes);
+  }
+
+  #nextStamp(lane: Lane, recordCount: number): ProducerStamp | undefined {
+    if (typeof this.#stamping === "string") return undefined;
+    const { sequence } = lane;
+    lane.sequence = (sequence + recordCount) % SEQUENCES;
+    return { ...this.#stamping, sequence };
+  }
+}

@@ -1,0 +1,122 @@
+import type { BatchAnswer, RequestedTarget } from "../../api/index.ts";
+import { ProglogError } from "../../base/index.ts";
+import type { BatchBuilder } from "../../base/index.ts";
+
+/** The acknowledgement of a durable record. */
+export interface Ack {
+  readonly offset: number;
+  readonly term: number;
+  /**
+   * True if an earlier attempt had already appended the record; `offset` is that of the earlier
+   * attempt.
+   */
+  readonly duplicate: boolean;
+}
+
+/** The records of a producer for one partition. */
+export class Lane {
+  target: RequestedTarget;
+  /** The batch that takes records. */
+  open: PendingBatch | undefined;
+  /** Its records; undefined while there is no open batch. */
+  builder: BatchBuilder | undefined;
+  /** The sequence of the next record. Each partition has its own. */
+  sequence = 0;
+  /** The offset that the next batch must get; undefined: any. */
+  expectedOffset: number | undefined;
+  /** Batches that were sent and are not answered. */
+  sentCount = 0;
+
+  constructor(target: RequestedTarget) {
+    this.target = target;
+  }
+}
+
+type Outcome = { readonly answer: BatchAnswer } | { readonly error: ProglogError };
+
+/**
+ * A batch of a producer: first open, then sealed into a message, then settled once. The promise is
+ * created only on request, so that failures of other batches do not become unhandled rejections.
+ */
+export class PendingBatch {
+  readonly lane: Lane;
+  /** The encoded request, set when the batch is sealed. Retries send the same bytes. */
+  message: Buffer | undefined;
+  recordCount = 0;
+  /** The batch was sent on more than one stream. */
+  isSentAgain = false;
+  /** The number of streams on which it was sent and that did not report its outcome. */
+  openAttempts = 0;
+  #outcome: Outcome | undefined;
+  #promise: Promise<BatchAnswer> | undefined;
+  #settle: ((outcome: Outcome) => void) | undefined;
+
+  constructor(lane: Lane) {
+    this.lane = lane;
+  }
+
+  settle(outcome: Outcome): void {
+    this.#outcome = outcome;
+    this.#settle?.(outcome);
+  }
+
+  answered(): Promise<BatchAnswer> {
+    if (this.#promise === undefined) {
+      this.#promise = new Promise((resolve, reject) => {
+        this.#settle = (outcome) => {
+          if ("answer" in outcome) resolve(outcome.answer);
+          else reject(outcome.error);
+        };
+        if (this.#outcome !== undefined) this.#settle(this.#outcome);
+      });
+      this.#promise.catch(ignore);
+    }
+    return this.#promise;
+  }
+}
+
+/** The same error with the outcome of the records: certainly not appended, or unknown. */
+export function withOutcome(error: ProglogError, notAppended: boolean): ProglogError {
+  const { code, details } = error;
+  const outcome = notAppended
+    ? "these records were not appended"
+    : "whether these records were appended is unknown";
+  return new ProglogError(code, `${outcome}: ${error.message}`, {
+    cause: error,
+    details,
+    notAppended,
+  });
+}
+
+/** A record that a producer has accepted. */
+export class Sent {
+  readonly #batch: PendingBatch;
+  readonly #index: number;
+  #ack: Promise<Ack> | undefined;
+
+  constructor(batch: PendingBatch, index: number) {
+    this.#batch = batch;
+    this.#index = index;
+  }
+
+  /**
+   * Resolves when the record is durable. If it rejects, `error.notAppended` is true when the record
+   * is certainly not in the log; when it is false, the record may have been appended. You need not
+   * handle this promise: `flush` and `close` report failures too.
+   */
+  get ack(): Promise<Ack> {
+    if (this.#ack === undefined) {
+      this.#ack = this.#batch.answered().then(({ baseOffset, term, duplicate }) => ({
+        offset: baseOffset + this.#index,
+        term,
+        duplicate,
+      }));
+      this.#ack.catch(ignore);
+    }
+    return this.#ack;
+  }
+}
+
+function ignore(): void {
+  // `flush` and `close` report a failure that the caller does not handle.
+}

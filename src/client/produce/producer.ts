@@ -1,0 +1,339 @@
+import type { BatchAnswer, RequestedTarget } from "../../api/index.ts";
+import { checkRecord, ProglogError, type RecordInput } from "../../base/index.ts";
+import { abortError, onAbort, unlessAborted } from "../abort.ts";
+import { checkTarget, inBytes } from "../arguments.ts";
+import type { CallOptions, Connection } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { notSent } from "../not-sent.ts";
+import { warnOfUnknown, warnOnce } from "../warnings.ts";
+import { BatchQueue } from "./batch-queue.ts";
+import { Delivery, type DeliveryOptions } from "./delivery.ts";
+import { type Sent, withOutcome } from "./pending-batch.ts";
+
+export interface ProducerOptions {
+  /**
+   * A named producer keeps its id when it restarts. An earlier producer with the same name is
+   * fenced: its appends fail with `PRODUCER_FENCED`. Without a name, the id is new each time.
+   */
+  readonly name?: string | undefined;
+  /**
+   * Stamp batches with the producer's id and a sequence number, so that they can be sent again
+   * after a broken connection without duplicates. Default: true. If it is false, unanswered batches
+   * of a broken connection fail with `UNAVAILABLE`.
+   */
+  readonly idempotent?: boolean | undefined;
+  /**
+   * How long a batch waits for more records, in milliseconds. Default: 0, until the end of the turn
+   * of the event loop.
+   */
+  readonly lingerMs?: number | undefined;
+  /** A batch is sent when it reaches this size. */
+  readonly batchBytesMax?: number | undefined;
+  /**
+   * The limit for accepted records that are not yet durable, in bytes; beyond it, `send` waits.
+   * Their number is limited too: 100,000 for up to 8 MiB, and in proportion for more.
+   */
+  readonly bufferBytesMax?: number | undefined;
+  /** The producer fails after this time without any response, including all retries. */
+  readonly deliveryTimeoutMs?: number | undefined;
+}
+
+const OPTIONS: Readonly<Record<keyof ProducerOptions, true>> = {
+  name: true,
+  idempotent: true,
+  lingerMs: true,
+  batchBytesMax: true,
+  bufferBytesMax: true,
+  deliveryTimeoutMs: true,
+};
+
+export interface SendOptions extends CallOptions {
+  /** Default: the topic of the client that opened the producer. */
+  readonly topic?: string | undefined;
+  /** The partition of `topic`. Default: 0. */
+  readonly partition?: number | undefined;
+  /** Create `topic` if it does not exist, with one partition. */
+  readonly create?: boolean | undefined;
+}
+
+/** Settings that a producer takes from its client. */
+export interface ProducerContext extends Pick<DeliveryOptions, "timeoutMs" | "retry"> {
+  /** Where its records go. */
+  readonly target: RequestedTarget;
+  readonly connection: Connection;
+  /** Called with each answer of the server. */
+  readonly answered: (answer: BatchAnswer, target: RequestedTarget) => void;
+}
+
+interface WaitingSend {
+  readonly record: RecordInput;
+  readonly target: RequestedTarget | undefined;
+  readonly resolve: (sent: Sent) => void;
+  readonly reject: (error: ProglogError) => void;
+}
+
+/**
+ * Packs records into batches and sends them in the order of `send`, with several batches in flight.
+ *
+ * - `await send()`: the record was accepted into the buffer. `await sent.ack`: it is durable.
+ * - After a failure that cannot be retried, the producer stops: all unacknowledged records and all
+ *   later calls fail with the same error.
+ * - One producer can write to any number of topics. Records for one partition keep their order.
+ * - The bytes of a record are copied when `send` accepts it. Do not change them before.
+ */
+export class Producer implements AsyncDisposable {
+  readonly #queue: BatchQueue;
+  readonly #delivery: Delivery;
+  readonly #waiting: WaitingSend[] = [];
+  #turn: Promise<void> | undefined;
+  #failure: ProglogError | undefined;
+  /** The first failure that neither `flush` nor `close` has thrown yet. */
+  #unreported: ProglogError | undefined;
+  #closing: Promise<void> | undefined;
+
+  /** @private Made by `Client.producer`. */
+  constructor(context: ProducerContext, options: ProducerOptions) {
+    warnOfUnknown("producer()", options, OPTIONS);
+    const { target, timeoutMs, retry } = context;
+    const batchBytesMax = options.batchBytesMax ?? limits.producerBatchBytesMax;
+    const bufferBytesMax = options.bufferBytesMax ?? limits.producerBufferBytesMax;
+    if (!(batchBytesMax > 0 && batchBytesMax <= limits.batchBytesMax && bufferBytesMax > 0)) {
+      throw new ProglogError(
+        "INVALID_ARGUMENT",
+        `batchBytesMax must be from 1 to ${limits.batchBytesMax} and bufferBytesMax at least 1, not ${batchBytesMax} and ${bufferBytesMax}`,
+      );
+    }
+    const delivery: DeliveryOptions = {
+      log: target.log,
+      timeoutMs,
+      retry,
+      name: options.name ?? "",
+      idempotent: options.idempotent ?? true,
+      lingerMs: Math.min(options.lingerMs ?? 0, limits.timerMsMax),
+      deliveryTimeoutMs: options.deliveryTimeoutMs ?? limits.deliveryTimeoutMs,
+    };
+    this.#queue = new BatchQueue({ target, batchBytesMax, bufferBytesMax });
+    this.#delivery = new Delivery(context.connection, this.#queue, delivery, {
+      answered: context.answered,
+      room: () => this.#admit(),
+      lost: (error) => {
+        this.#unreported ??= error;
+      },
+      failed: (error, hadRecords) => this.#fail(error, hadRecords),
+    });
+  }
+
+  /**
+   * Resolves when the record is accepted. Waits while the buffer is full. After each full batch it
+   * also waits for the next turn of the event loop, so that a loop of `await send()` does not block
+   * it.
+   */
+  send(record: RecordInput<string | Uint8Array>, options: SendOptions = {}): Promise<Sent> {
+    let sent: Sent | undefined;
+    try {
+      if (options.signal?.aborted) throw abortError(options.signal);
+      sent = this.trySend(record, options);
+      if (sent === undefined) return this.#waitForRoom(inBytes(record), options);
+    } catch (error) {
+      return Promise.reject(notSent(error));
+    }
+    if (this.#turn === undefined) return Promise.resolve(sent);
+    const accepted = sent;
+    return this.#turn.then(() => accepted);
+  }
+
+  /**
+   * Like `send`, but synchronous: returns undefined if the buffer is full. Throws the errors that
+   * `send` rejects with.
+   */
+  trySend(
+    record: RecordInput<string | Uint8Array>,
+    options: Omit<SendOptions, "signal"> = {},
+  ): Sent | undefined {
+    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#closing !== undefined) throw notSent(closedError());
+    const bytes = inBytes(record);
+    if (this.#waiting.length > 0) return undefined;
+    try {
+      return this.#put(bytes, targetOf(options));
+    } catch (error) {
+      throw notSent(error);
+    }
+  }
+
+  /**
+   * Resolves when the server has assigned the producer's identity, which otherwise happens with the
+   * first record. From then on, an earlier producer with the same name cannot append. The log then
+   * contains all records that it will ever have from that producer.
+   */
+  async identify(options: CallOptions = {}): Promise<void> {
+    if (this.#failure !== undefined) throw this.#failure;
+    if (this.#closing !== undefined) throw closedError();
+    await unlessAborted(this.#delivery.identified(), options.signal);
+  }
+
+  /**
+   * Requires that the next record gets `offset`, and each later one the next offset. If another
+   * client has appended records there, the producer fails with `OFFSET_MISMATCH` and appends
+   * nothing more. Call it before the first record is sent, or after `flush`.
+   */
+  expectOffset(offset: number): void {
+    if (this.#failure !== undefined) throw this.#failure;
+    if (!Number.isSafeInteger(offset) || offset < 0 || !this.#queue.isEmpty) {
+      throw new ProglogError(
+        "INVALID_ARGUMENT",
+        `expectOffset(${offset}) was rejected: the offset is invalid, or earlier records are not durable yet (call flush first)`,
+        { notAppended: true },
+      );
+    }
+    this.#queue.expectOffset(offset);
+  }
+
+  /**
+   * Resolves when all records accepted so far are durable. Throws the first failure that was not
+   * thrown before, so you need not handle each `ack`.
+   */
+  async flush(options: CallOptions = {}): Promise<void> {
+    await this.#settled(options.signal);
+    this.#throwUnreported();
+  }
+
+  /**
+   * Sends the remaining records, and closes the producer. Throws like `flush`. If the signal is
+   * aborted, records that are not acknowledged by then fail.
+   */
+  close(options: CallOptions = {}): Promise<void> {
+    this.#closing ??= this.#close(options.signal);
+    return this.#closing;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+
+  async #close(signal: AbortSignal | undefined): Promise<void> {
+    try {
+      // The answers free space in the buffer, and calls of `send` that wait for it add more
+      // records.
+      while (!this.#queue.isEmpty) await this.#settled(signal);
+    } catch (error) {
+      // `#throwUnreported` throws the failure with the outcome of the records.
+      await this.#delivery.abort(ProglogError.from(error));
+    }
+    await this.#delivery.end();
+    this.#throwUnreported();
+  }
+
+  /**
+   * Resolves when all records now in the queue are settled, with or without success. Rejects only
+   * if the signal is aborted.
+   */
+  async #settled(signal: AbortSignal | undefined): Promise<void> {
+    const { newest } = this.#queue;
+    if (newest.length === 0) return;
+    this.#delivery.sendAll();
+    const settled = Promise.allSettled(newest.map((batch) => batch.answered()));
+    await unlessAborted(settled, signal);
+  }
+
+  #put(record: RecordInput, target: RequestedTarget | undefined): Sent | undefined {
+    const sealedBefore = this.#queue.sealedTotal;
+    const sent = this.#queue.put(record, target);
+    if (this.#queue.sealedTotal !== sealedBefore) {
+      // Must be scheduled before the new batch's own `setImmediate`, so that the sender continues
+      // first.
+      this.#turn ??= this.#nextTurn();
+      this.#delivery.pump();
+    }
+    if (sent !== undefined && this.#queue.openCount === 1) this.#delivery.opened();
+    return sent;
+  }
+
+  #nextTurn(): Promise<void> {
+    return new Promise((resolve) => {
+      setImmediate(() => {
+        this.#turn = undefined;
+        resolve();
+      });
+    });
+  }
+
+  #waitForRoom(record: RecordInput, options: SendOptions): Promise<Sent> {
+    const { signal } = options;
+    const target = targetOf(options);
+    checkRecord(record);
+    if (this.#waiting.length >= limits.producerWaitingMax) {
+      throw new ProglogError(
+        "RESOURCE_EXHAUSTED",
+        `${this.#waiting.length} calls of send() wait for space in the buffer: await each call before the next`,
+      );
+    }
+    return new Promise<Sent>((resolve, reject) => {
+      const waiting: WaitingSend = {
+        record,
+        target,
+        resolve: (sent) => {
+          release();
+          resolve(sent);
+        },
+        reject: (error) => {
+          release();
+          reject(error);
+        },
+      };
+      const release = onAbort(signal, (error) => {
+        this.#waiting.splice(this.#waiting.indexOf(waiting), 1);
+        reject(notSent(error));
+      });
+      this.#waiting.push(waiting);
+    });
+  }
+
+  /** Accepts the records of waiting calls, in their order, while there is space. */
+  #admit(): void {
+    for (let first = this.#waiting[0]; first !== undefined; first = this.#waiting[0]) {
+      try {
+        const sent = this.#put(first.record, first.target);
+        if (sent === undefined) return;
+        this.#waiting.shift();
+        first.resolve(sent);
+      } catch (error) {
+        this.#waiting.shift();
+        first.reject(notSent(error));
+      }
+    }
+  }
+
+  #fail(error: ProglogError, hadRecords: boolean): void {
+    if (error.code === "CLOSED" && this.#closing === undefined && hadRecords) {
+      warnOnce(
+        "A client was closed before its producer: records that were not durable yet are lost.",
+      );
+    }
+    // Records sent from now on are certainly not appended, whatever the outcome of the earlier
+    // ones.
+    this.#failure = withOutcome(ProglogError.from(error.cause), true);
+    this.#unreported ??= error;
+    for (const waiting of this.#waiting.splice(0)) waiting.reject(this.#failure);
+  }
+
+  #throwUnreported(): void {
+    const unreported = this.#unreported;
+    this.#unreported = undefined;
+    if (unreported !== undefined) throw unreported;
+  }
+}
+
+/** Undefined: the producer's own topic. */
+function targetOf({ topic, partition, create }: SendOptions): RequestedTarget | undefined {
+  if (topic === undefined) {
+    if (partition === undefined && create === undefined) return undefined;
+    const message = '"partition" and "create" need "topic"';
+    throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+  }
+  return checkTarget({ log: topic, partition, create });
+}
+
+function closedError(): ProglogError {
+  return new ProglogError("CLOSED", "the producer is closed");
+}

@@ -1,0 +1,179 @@
+import {
+  closable,
+  type ClosableStream,
+  ProglogError,
+  readError,
+  type RecordInput,
+} from "../../base/index.ts";
+import { unlessAborted } from "../abort.ts";
+import { inBytes } from "../arguments.ts";
+import type { CallOptions } from "../connection/connection.ts";
+import type { LogRecord } from "../consume/read-record.ts";
+import type { RecordStream } from "../consume/record-stream.ts";
+import type { ProduceAnswer, ProduceOptions, ReadOptions, RecordsOptions } from "../options.ts";
+import type { Sent } from "../produce/pending-batch.ts";
+import type { Producer, ProducerOptions } from "../produce/producer.ts";
+import type { Codec } from "./codec.ts";
+
+/** The log of bytes below a typed log. */
+export interface BytesLog {
+  produce(record: RecordInput, options?: ProduceOptions): Promise<ProduceAnswer>;
+  read(offset: number, options?: ReadOptions): Promise<LogRecord>;
+  records(options?: RecordsOptions): RecordStream;
+  producer(options?: ProducerOptions): Producer;
+}
+
+/** The other fields of a record: `key`, `headers` and `timestampMs`. */
+export type RecordMeta<Bytes = Uint8Array> = Omit<RecordInput<Bytes>, "value">;
+
+/** A record with a valid value. */
+export interface ValidRecord<T> extends Omit<LogRecord, "value"> {
+  readonly isValid: true;
+  readonly value: T;
+}
+
+/**
+ * A record whose bytes are not a valid value. It is returned in its place, and reading continues.
+ */
+export interface InvalidRecord extends Omit<LogRecord, "value"> {
+  readonly isValid: false;
+  readonly bytes: Uint8Array | null;
+  /** `INVALID_ARGUMENT`, with a sentence that says what is wrong. */
+  readonly error: ProglogError;
+}
+
+export type TypedRecord<T> = ValidRecord<T> | InvalidRecord;
+
+export interface ValuesOptions extends RecordsOptions {
+  /** Called with each invalid record, which is skipped. Throw to end the stream. */
+  readonly onInvalid: (record: InvalidRecord) => void;
+}
+
+/**
+ * A log of values of one type. Invalid values are rejected before anything is sent. Records that
+ * fail validation are returned as invalid, and reading continues.
+ */
+export class TypedLog<Input, Output = Input> {
+  readonly #log: BytesLog;
+  readonly #codec: Codec<Input, Output>;
+
+  /** @private Made by `Client.typed`. */
+  constructor(log: BytesLog, codec: Codec<Input, Output>) {
+    this.#log = log;
+    this.#codec = codec;
+  }
+
+  /** Like `Client.produce`. Rejects with `INVALID_ARGUMENT` if the value is invalid. */
+  async produce(
+    value: Input,
+    options: RecordMeta<string | Uint8Array> & ProduceOptions = {},
+  ): Promise<ProduceAnswer> {
+    const { key, headers, timestampMs, ...rest } = options;
+    const bytes = await encode(this.#codec, value);
+    return this.#log.produce(inBytes({ value: bytes, key, headers, timestampMs }), rest);
+  }
+
+  /** Like `Client.producer`. */
+  producer(options: ProducerOptions = {}): TypedProducer<Input> {
+    return new TypedProducer(this.#log.producer(options), this.#codec);
+  }
+
+  /** Like `Client.read`. An invalid record is returned, not thrown. */
+  async read(offset: number, options: ReadOptions = {}): Promise<TypedRecord<Output>> {
+    return this.#decode(await this.#log.read(offset, options));
+  }
+
+  /** Like `Client.records`. Invalid records are returned, not thrown. */
+  records(options: RecordsOptions = {}): ClosableStream<TypedRecord<Output>> {
+    const records = this.#log.records(options);
+    return closable(this.#decoded(records), () => records.return());
+  }
+
+  /** Only the valid records. */
+  values(options: ValuesOptions): ClosableStream<ValidRecord<Output>> {
+    const { onInvalid, ...range } = options;
+    const records = this.records(range);
+    return closable(validOnes(records, onInvalid), () => records.return());
+  }
+
+  async *#decoded(records: RecordStream): AsyncGenerator<TypedRecord<Output>, void, undefined> {
+    for await (const record of records) yield await this.#decode(record);
+  }
+
+  async #decode(record: LogRecord): Promise<TypedRecord<Output>> {
+    const { value: bytes, ...rest } = record;
+    try {
+      if (bytes === null) throw new ProglogError("INVALID_ARGUMENT", "the record has no value");
+      return { ...rest, isValid: true, value: await this.#codec.decode(bytes) };
+    } catch (cause) {
+      const { message } = ProglogError.from(cause);
+      const details = { offset: String(record.offset) };
+      const error = readError(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
+      return { ...rest, isValid: false, bytes, error };
+    }
+  }
+}
+
+async function* validOnes<T>(
+  records: AsyncIterable<TypedRecord<T>>,
+  onInvalid: ValuesOptions["onInvalid"],
+): AsyncGenerator<ValidRecord<T>, void, undefined> {
+  for await (const record of records) {
+    if (record.isValid) yield record;
+    else onInvalid(record);
+  }
+}
+
+/** A producer of values, with the guarantees of `Producer`. */
+export class TypedProducer<Input> implements AsyncDisposable {
+  readonly #producer: Producer;
+  readonly #codec: Codec<Input, unknown>;
+  /** Settles when the last call of `send` has passed its value to the producer. */
+  #tail: Promise<unknown> = Promise.resolve();
+
+  /** @private Made by `TypedLog.producer`. */
+  constructor(producer: Producer, codec: Codec<Input, unknown>) {
+    this.#producer = producer;
+    this.#codec = codec;
+  }
+
+  /**
+   * Sends values in the order of the calls, however long their validation takes. An invalid value
+   * does not stop the producer.
+   */
+  send(value: Input, options: RecordMeta<string | Uint8Array> & CallOptions = {}): Promise<Sent> {
+    const { key, headers, timestampMs, signal } = options;
+    const bytes = encode(this.#codec, value);
+    // `sent` reports the error. Without this handler, an early rejection would be unhandled.
+    bytes.catch(() => undefined);
+    const sent = this.#tail.then(async () =>
+      this.#producer.send({ value: await bytes, key, headers, timestampMs }, { signal }),
+    );
+    this.#tail = sent.catch(() => undefined);
+    return sent;
+  }
+
+  async flush(options: CallOptions = {}): Promise<void> {
+    await unlessAborted(this.#tail, options.signal);
+    await this.#producer.flush(options);
+  }
+
+  async close(options: CallOptions = {}): Promise<void> {
+    // After an abort the producer closes too, and values that are still waiting are rejected.
+    await unlessAborted(this.#tail, options.signal).catch(() => undefined);
+    await this.#producer.close(options);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.close();
+  }
+}
+
+async function encode<Input>(codec: Codec<Input, unknown>, value: Input): Promise<Uint8Array> {
+  try {
+    return await codec.encode(value);
+  } catch (cause) {
+    const message = `not sent: ${ProglogError.from(cause).message}`;
+    throw new ProglogError("INVALID_ARGUMENT", message, { cause, notAppended: true });
+  }
+}

@@ -1,0 +1,82 @@
+/**
+ * # embedded: x
+ *
+ * x
+ */
+export { EmbeddedRecords } from "./records.ts";
+export type { BatchesOptions, DurableRecords } from "./records.ts";
+export { durableRecords } from "./topics.ts";
+export type { CreateTopicOptions } from "./topics.ts";
+export { EmbeddedLog, openLog } from "./open-log.ts";
+export type { OpenLogOptions } from "./open-log.ts";
+
+// Released programs can import these parts of the storage engine. Nothing is added here.
+export {
+  checkErasure,
+  CommittedTopics,
+  comparePartitions,
+  decodeLogStart,
+  decodeRemovals,
+  decodeSide,
+  decodeTopicChange,
+  DEFAULT_PARTITION,
+  emptiedTopics,
+  encodeLogStart,
+  encodeParts,
+  encodeRemovals,
+  encodeSide,
+  encodeTopicChange,
+  ENTRY_HEADER_BYTES,
+  ENTRY_TYPE,
+  eraseRecords,
+  FENCE_BYTES,
+  Log,
+  logWire,
+  newClusterId,
+  nextAppendedAt,
+  offsetsOf,
+  openDataDirectory,
+  overlayDisk,
+  PART_HEAD_BYTES,
+  partsOf,
+  planChange,
+  realDisk,
+  syncDirectory,
+  syncDirectorySync,
+  topicsIn,
+  TopicTable,
+} from "../log/index.ts";
+export type {
+  CommittedPartition,
+  ConfigurationAt,
+  Control,
+  DamagedRange,
+  DataDirectory,
+  DataDirectoryOptions,
+  Disk,
+  DiskFile,
+  Entry,
+  EntrySource,
+  EntryType,
+  Erasure,
+  HardState,
+  InTurn,
+  LogOptions,
+  LogStart,
+  OffsetRange,
+  Partition,
+  PartitionId,
+  PartitionReads,
+  PrefixMarker,
+  ReadBatchesOptions,
+  ReadEntriesOptions,
+  RecoveryReport,
+  Removal,
+  Side,
+  SideState,
+  TermRun,
+  Topic,
+  TopicChange,
+  TopicPart,
+  TopicRequest,
+} from "../log/index.ts";

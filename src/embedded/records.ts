@@ -1,0 +1,174 @@
+import { Readable } from "node:stream";
+import {
+  assert,
+  batchEndOffset,
+  isCompressed,
+  offsetOutOfRange,
+  ProglogError,
+} from "../base/index.ts";
+import type { DecodedRecord, RecordInput } from "../base/index.ts";
+import { cursorIn, openBatch } from "../compression/index.ts";
+import type { Log, PartitionReads, ReadBatchesOptions } from "../log/index.ts";
+import * as limits from "./limits.ts";
+import type { EmbeddedWriter } from "./writer.ts";
+
+export interface BatchesOptions {
+  /** An offset, or a time as a `Date`. Default: the start of the log. */
+  readonly from?: number | Date;
+  /** The approximate size of one read. */
+  readonly maxBytes?: number;
+  readonly signal?: AbortSignal;
+}
+
+/** The durable records of a partition. */
+export interface DurableRecords extends PartitionReads {
+  /** The offset after the last one. */
+  readonly highWatermark: number;
+}
+
+/** The durable records of `default`. */
+export function defaultRecords(log: Log): DurableRecords {
+  return {
+    get lowestOffset() {
+      return log.lowestOffset;
+    },
+    get highWatermark() {
+      return log.syncedOffset;
+    },
+    readCached: (offset, options) => log.readCached(offset, options),
+    readBatches: (offset, options) => log.readBatches(offset, options),
+    offsetAtTime: (timestampMs) => log.offsetAtTime(timestampMs),
+  };
+}
+
+/** The records of a topic, or of `default`, in a log opened by `openLog`. */
+export abstract class EmbeddedRecords {
+  readonly #writer: EmbeddedWriter;
+  readonly #find: () => DurableRecords;
+
+  /** `find` returns the present records. It may throw `UNKNOWN_LOG`. */
+  constructor(writer: EmbeddedWriter, find: () => DurableRecords) {
+    this.#writer = writer;
+    this.#find = find;
+  }
+
+  /** The first readable offset. */
+  get lowestOffset(): number {
+    return this.#find().lowestOffset;
+  }
+
+  /** The offset after the last durable record. */
+  get nextOffset(): number {
+    return this.#find().highWatermark;
+  }
+
+  /**
+   * Appends records as one batch and resolves when they are durable. If it rejects, none is
+   * appended. Throws `INVALID_ARGUMENT` (also for an empty array), `RECORD_TOO_LARGE`,
+   * `BATCH_TOO_LARGE`, `RESOURCE_EXHAUSTED` (disk full) and `STORAGE_FAILED`.
+   */
+  abstract append(
+    records: readonly RecordInput<string | Uint8Array>[],
+  ): Promise<{ readonly baseOffset: number }>;
+
+  /** Hides the records below an offset, and deletes the segments that are completely below it. */
+  abstract truncateFront(offset: number): Promise<void>;
+
+  /**
+   * Erases the content of the records from `from` up to but not including `to`, for good. They keep
+   * their offsets and times, and have neither key nor value nor headers. Without `to`, erases one
+   * record. When it resolves, no reader gets the content any more. It leaves the disk in the background
+   * while the log is open, or by `reclaim()`. Throws `OFFSET_OUT_OF_RANGE` for records that were
+   * never appended, and `RESOURCE_EXHAUSTED` above `limits.erasedRangesMax` ranges. A
+   * batch that cannot be decoded is erased only as a whole.
+   */
+  abstract erase(from: number, to?: number): Promise<void>;
+
+  /** Returns the record at an offset. Throws `OFFSET_OUT_OF_RANGE` if it does not exist. */
+  async read(offset: number): Promise<DecodedRecord> {
+    if (!Number.isSafeInteger(offset) || offset < 0) {
+      throw new ProglogError(
+        "INVALID_ARGUMENT",
+        `an offset must be an integer from 0, not ${offset}`,
+      );
+    }
+    const found = this.#find();
+    const { lowestOffset, highWatermark } = found;
+    const options = { maxBytes: 1, limitOffset: highWatermark };
+    const [batch] = offset < highWatermark ? await this.#read(found, offset, options) : [];
+    const cursor = batch && (await openBatch(batch));
+    cursor?.skipTo(offset);
+    // Batches that Kafka's tools have copied into a topic may have no record at some offsets.
+    if (cursor?.next() === true && cursor.offset === offset) return cursor.record();
+    throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
+  }
+
+  /** Returns RecordBatches from an offset or a time up to the current end. */
+  async *batches(options: BatchesOptions = {}): AsyncGenerator<Uint8Array, void, undefined> {
+    const { maxBytes = limits.readChunkBytes, signal } = options;
+    const found = this.#find();
+    const limitOffset = found.highWatermark;
+    const pageFrom = (offset: number): Promise<Uint8Array[]> | undefined =>
+      offset < limitOffset ? this.#read(found, offset, { maxBytes, limitOffset }) : undefined;
+    let page = pageFrom(await this.#offsetOf(found, options.from));
+    try {
+      while (page !== undefined) {
+        signal?.throwIfAborted();
+        const batches: Uint8Array[] = await page;
+        // The next page is read while this one is used. Its error is thrown when it is needed.
+        page = pageFrom(endOf(batches));
+        page?.catch(() => undefined);
+        yield* batches;
+      }
+    } finally {
+      // If the caller stops early, wait for the pending read.
+      await page?.catch(() => undefined);
+    }
+  }
+
+  /** Returns records from an offset or a time up to the current end. */
+  async *records(options: BatchesOptions = {}): AsyncGenerator<DecodedRecord, void, undefined> {
+    const from = await this.#offsetOf(this.#find(), options.from);
+    for await (const batch of this.batches({ ...options, from })) {
+      const cursor = isCompressed(batch) ? await openBatch(batch) : cursorIn(batch, undefined);
+      cursor.skipTo(from);
+      while (cursor.next()) yield cursor.record();
+    }
+  }
+
+  /** A stream with the bytes of all batches. */
+  reader(): Readable {
+    return Readable.from(this.batches(), { objectMode: false });
+  }
+
+  /** Copies cached batches, so that a caller that modifies them does not affect other readers. */
+  async #read(
+    found: DurableRecords,
+    offset: number,
+    options: ReadBatchesOptions,
+  ): Promise<Uint8Array[]> {
+    this.#writer.refuseClosed();
+    const { lowestOffset, highWatermark } = found;
+    if (offset < lowestOffset) throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
+    const isCached = found.readCached(offset, options) !== undefined;
+    const batches = await found.readBatches(offset, options);
+    return isCached ? batches.map((batch) => new Uint8Array(batch)) : batches;
+  }
+
+  async #offsetOf(found: DurableRecords, from: number | Date | undefined): Promise<number> {
+    this.#writer.refuseClosed();
+    if (from === undefined) return found.lowestOffset;
+    if (typeof from === "number") return from;
+    if (Number.isNaN(from.getTime())) {
+      throw new ProglogError("INVALID_ARGUMENT", '"from" is an invalid Date');
+    }
+    return (await found.offsetAtTime(from.getTime())) ?? found.highWatermark;
+  }
+}
+
+/** The offset after the last record of a page. */
+function endOf(batches: readonly Uint8Array[]): number {
+  const last = batches.at(-1);
+  assert(last !== undefined, "an offset inside the log has a batch");
+  return batchEndOffset(last);
+}

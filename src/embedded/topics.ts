@@ -1,0 +1,283 @@
+import {
+  checkTopicName,
+  DEFAULT_TOPIC,
+  ENTRY_TYPE,
+  hasAppendTimes,
+  offsetOutOfRange,
+  ProglogError,
+  putU32,
+  stampAppendTime,
+  stampBatch,
+  TOPICS_LEVEL,
+  unknownOptions,
+  unknownPartition,
+  unknownTopic,
+} from "../base/index.ts";
+import type { RecordInput, TopicPartition, TopicSettings } from "../base/index.ts";
+import {
+  checkErasure,
+  DEFAULT_PARTITION,
+  DEFAULT_TOPIC_ID,
+  encodeParts,
+  encodeRemovals,
+  encodeTopicChange,
+  planChange,
+  REMOVALS_MAX,
+  topicsIn,
+  TopicTable,
+  tryErasure,
+} from "../log/index.ts";
+import type { Log, Partition, Removal, TopicChange } from "../log/index.ts";
+import { defaultRecords, EmbeddedRecords } from "./records.ts";
+import type { DurableRecords } from "./records.ts";
+import type { EmbeddedRetention } from "./retention.ts";
+import type { EmbeddedWriter } from "./writer.ts";
+
+export interface CreateTopicOptions {
+  /** Default: 1. */
+  readonly partitions?: number | undefined;
+  /** Settings with Kafka's names, such as `retention.ms`. Without any, all records are kept. */
+  readonly settings?: TopicSettings | undefined;
+}
+
+const CREATE_OPTIONS = { partitions: true, settings: true } as const;
+
+/** The topics of an embedded log besides `default`. */
+export class EmbeddedTopics {
+  readonly #writer: EmbeddedWriter;
+  readonly #retention: EmbeddedRetention;
+
+  constructor(writer: EmbeddedWriter, retention: EmbeddedRetention) {
+    this.#writer = writer;
+    this.#retention = retention;
+  }
+
+  get names(): string[] {
+    return Array.from(this.#writer.log.committedTopics.table.all, ({ name }) => name);
+  }
+
+  /** The records of a partition. A topic that does not exist has an empty partition 0. */
+  records(of: TopicPartition): EmbeddedRecords {
+    checkTopicName(of.topic);
+    return new TopicRecords(this.#writer, this.#retention, this, of);
+  }
+
+  async create(name: string, options: CreateTopicOptions): Promise<void> {
+    const problem = unknownOptions("createTopic()", options, CREATE_OPTIONS);
+    if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
+    await this.#writer.write(() => this.#putTopic(name, options));
+  }
+
+  /** Deletes also work on a full disk, because they free space. */
+  async delete(name: string): Promise<void> {
+    await this.#writer.inTurn(async () => {
+      this.#put(planChange({ kind: "delete", name }, this.#table));
+      await this.#writer.sync();
+      await this.#retention.freeSegments();
+    });
+  }
+
+  /** Erases the content of records, also of `default`. See `EmbeddedRecords.erase`. */
+  async erase(of: TopicPartition, from: number, to: number = from + 1): Promise<void> {
+    const { log } = this.#writer;
+    await this.#writer.inTurn(async () => {
+      const records = durableRecords(log, of);
+      const { topicId, partition } =
+        of.topic === DEFAULT_TOPIC ? DEFAULT_PARTITION : findPartition(log.topics, of);
+      const erasure = { topicId, partition, from, to };
+      checkErasure(records, erasure, log.topics.erasures);
+      await tryErasure(records, erasure).catch((error: unknown) => {
+        // Parts of damaged records may still be on the disk.
+        if (ProglogError.from(error).code !== "DATA_LOSS") throw error;
+      });
+      this.#raiseLevel();
+      const payload = encodeRemovals([], [erasure]);
+      this.#writer.put(ENTRY_TYPE.removal, payload);
+      await this.#writer.sync();
+    });
+  }
+
+  /** The partition for an append, which creates a missing topic. */
+  partitionFor({ topic: name, partition }: TopicPartition): Partition {
+    if (partition === 0 && this.#table.named(name) === undefined) this.#putTopic(name);
+    return findPartition(this.#table, { topic: name, partition });
+  }
+
+  /**
+   * Truncates the end of the log, and repeats the later deletions: what was deleted can be gone from
+   * the disk already. After a crash, the next start repeats them.
+   */
+  async truncateBack(fromIndex: number): Promise<void> {
+    const { log } = this.#writer;
+    await log.saveDeletions();
+    await log.truncateBack(fromIndex);
+    try {
+      await this.repeatDeletions();
+    } catch (error) {
+      // Nothing may be appended before the deletions are repeated, which the next start does.
+      await log.close();
+      throw error;
+    }
+  }
+
+  /** Repeats the deletions that a truncation has removed from the log. */
+  async repeatDeletions(): Promise<void> {
+    const { log } = this.#writer;
+    const before = await log.formerState();
+    if (before === undefined) return;
+    const former = new TopicTable();
+    former.restore(topicsIn(before.state));
+    for (const topic of [...this.#table.all]) {
+      if (former.withId(topic.id) === undefined) this.#put({ kind: "delete", topicId: topic.id });
+    }
+    this.#putRemovals(former);
+    const { logStart } = log.control;
+    if (before.logStart.offset > logStart.offset) await this.#retention.startAt(before.logStart);
+    else await this.#writer.sync();
+    await log.forgetDeletions();
+  }
+
+  /** The topics after the last appended entry, durable or not. */
+  get #table(): TopicTable {
+    return this.#writer.log.topics;
+  }
+
+  /** Before the first entry about topics, so that older versions refuse the log. */
+  #raiseLevel(): void {
+    if (this.#writer.log.control.featureLevel >= TOPICS_LEVEL) return;
+    const level = new Uint8Array(4);
+    putU32(level, 0, TOPICS_LEVEL);
+    this.#writer.put(ENTRY_TYPE.featureLevel, level);
+  }
+
+  #putTopic(name: string, options: CreateTopicOptions = {}): void {
+    const change = planChange({ kind: "create", name, ...options }, this.#table);
+    this.#raiseLevel();
+    this.#put(change);
+    this.#retention.schedule();
+  }
+
+  #put(change: TopicChange | undefined): void {
+    if (change !== undefined) this.#writer.put(ENTRY_TYPE.topic, encodeTopicChange(change));
+  }
+
+  /** Raises the lowest offsets to the former ones, and erases again what was erased. */
+  #putRemovals(former: TopicTable): void {
+    let removals: Removal[] = [];
+    const put = (): void => {
+      this.#writer.put(ENTRY_TYPE.removal, encodeRemovals(removals));
+      removals = [];
+    };
+    for (const { partitions } of this.#table.all) {
+      for (const partition of partitions) {
+        const { lowestOffset = 0, removedBytes = 0 } = former.partition(partition) ?? {};
+        const offset = Math.min(lowestOffset, partition.nextOffset);
+        if (offset <= partition.lowestOffset) continue;
+        const { topicId, partition: number, appendedBytes } = partition;
+        const bytes = Math.min(removedBytes, appendedBytes);
+        removals.push({ topicId, partition: number, offset, removedBytes: bytes });
+        if (removals.length === REMOVALS_MAX) put();
+      }
+    }
+    if (removals.length > 0) put();
+    const erasures = former.erasures.all.flatMap((erasure) => {
+      const isDefault = erasure.topicId === DEFAULT_TOPIC_ID;
+      const { nextOffset } = isDefault ? this.#writer.log : (this.#table.partition(erasure) ?? {});
+      // The content of a deleted topic can still be on the disk.
+      const end = nextOffset ?? erasure.to;
+      return erasure.from < end ? [{ ...erasure, to: Math.min(erasure.to, end) }] : [];
+    });
+    // The truncation can have removed the entry that raised it.
+    if (erasures.length > 0) this.#raiseLevel();
+    for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
+      this.#writer.put(ENTRY_TYPE.removal, payload);
+    }
+  }
+}
+
+/** One partition of a topic. The topic is looked up at each call, because it may be created later. */
+class TopicRecords extends EmbeddedRecords {
+  readonly #writer: EmbeddedWriter;
+  readonly #retention: EmbeddedRetention;
+  readonly #topics: EmbeddedTopics;
+  readonly #of: TopicPartition;
+
+  constructor(
+    writer: EmbeddedWriter,
+    retention: EmbeddedRetention,
+    topics: EmbeddedTopics,
+    of: TopicPartition,
+  ) {
+    super(writer, () => {
+      const { table } = writer.log.committedTopics;
+      const isMissing = of.partition === 0 && table.named(of.topic) === undefined;
+      return isMissing ? NO_RECORDS : durableRecords(writer.log, of);
+    });
+    this.#writer = writer;
+    this.#retention = retention;
+    this.#topics = topics;
+    this.#of = of;
+  }
+
+  append(
+    records: readonly RecordInput<string | Uint8Array>[],
+  ): Promise<{ readonly baseOffset: number }> {
+    return this.#writer.append(records, (batch, appendedAt) => {
+      const {
+        topic,
+        topicId,
+        partition,
+        nextOffset: baseOffset,
+      } = this.#topics.partitionFor(this.#of);
+      if (hasAppendTimes(topic.settings)) stampAppendTime(batch, appendedAt);
+      stampBatch(batch, baseOffset, this.#writer.log.hardState.term);
+      const payload = encodeParts([{ topicId, partition, batch }]);
+      this.#writer.put(ENTRY_TYPE.topicRecords, payload, { appendedAt });
+      return { baseOffset };
+    });
+  }
+
+  erase(from: number, to?: number): Promise<void> {
+    return this.#topics.erase(this.#of, from, to);
+  }
+
+  truncateFront(offset: number): Promise<void> {
+    return this.#writer.inTurn(async () => {
+      const { lowestOffset, nextOffset: highWatermark } = this;
+      if (!Number.isSafeInteger(offset) || offset > highWatermark) {
+        throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
+      }
+      if (offset <= lowestOffset) return;
+      const { log } = this.#writer;
+      const removal = await log.removalBefore(findPartition(log.topics, this.#of), offset);
+      this.#writer.put(ENTRY_TYPE.removal, encodeRemovals([removal]));
+      await this.#writer.sync();
+      await this.#retention.freeSegments();
+    });
+  }
+}
+
+const NO_RECORDS: DurableRecords = {
+  lowestOffset: 0,
+  highWatermark: 0,
+  readCached: () => [],
+  readBatches: () => Promise.resolve([]),
+  offsetAtTime: () => Promise.resolve(undefined),
+};
+
+/** The durable records of a partition, also of `default`. Throws `UNKNOWN_LOG`. */
+export function durableRecords(log: Log, of: TopicPartition): DurableRecords {
+  if (of.topic !== DEFAULT_TOPIC)
+    return log.partition(findPartition(log.committedTopics.table, of));
+  if (of.partition !== 0) throw unknownPartition(of, 1);
+  return defaultRecords(log);
+}
+
+function findPartition(table: TopicTable, { topic: name, partition }: TopicPartition): Partition {
+  const topic = table.named(name);
+  if (topic === undefined) throw unknownTopic(name, table.names);
+  const found = topic.partitions[partition];
+  if (found !== undefined) return found;
+  throw unknownPartition({ topic: name, partition }, topic.partitions.length);
+}

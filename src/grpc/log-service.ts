@@ -1,0 +1,249 @@
+import type {
+  handleBidiStreamingCall,
+  handleServerStreamingCall,
+  handleUnaryCall,
+  ServerDuplexStream,
+  ServerWritableStream,
+  UntypedHandleCall,
+} from "@grpc/grpc-js";
+import {
+  decodeCreateProducerRequest,
+  decodeGetOffsetsRequest,
+  decodeGetServersRequest,
+  decodeListTopicsRequest,
+  decodeProduceAllRequest,
+  encodeCreateProducerResponse,
+  encodeGetOffsetsResponse,
+  encodeGetServersResponse,
+  encodeListTopicsResponse,
+  encodeProduceAllResponse,
+} from "../api/index.ts";
+import type { LogMethodName } from "../api/index.ts";
+import { DEFAULT_TOPIC, ProglogError, readBatchHeader } from "../base/index.ts";
+import type { AppendTarget, Observer, ServersInfo, TargetedBatch } from "../base/index.ts";
+import { BATCHES, consume, listTopics, offsetsSince, tailsOf, targetOf } from "../service/index.ts";
+import type { TailFormat, Tails } from "../service/index.ts";
+import {
+  CallOrigin,
+  counted,
+  lazySignalOf,
+  statusWith,
+  unary,
+  unaryCounted,
+  unaryInSteps,
+} from "./calls.ts";
+import type { StatusOf, SubjectAt, UnaryCall } from "./calls.ts";
+import { CONSUME_RESPONSES, consumeStream } from "./consume-stream.ts";
+import * as limits from "./limits.ts";
+import { inRoomOf, openCallOf } from "./open-call.ts";
+import { ProduceGroups } from "./produce-groups.ts";
+import { InFlightBytes, ProduceStream } from "./produce-stream.ts";
+import { batchAppends, recordAppends } from "./produce.ts";
+import type { AppendMethod } from "./produce.ts";
+import { spanOf } from "./watched-call.ts";
+
+type Unary = handleUnaryCall<Buffer, Buffer>;
+type ServerStream = handleServerStreamingCall<Buffer, Buffer>;
+type Bidirectional = handleBidiStreamingCall<Buffer, Buffer>;
+
+const DEFAULT: AppendTarget = { topic: DEFAULT_TOPIC, partition: 0 };
+
+/** A handler of the right kind for each of `LOG_METHODS`. */
+export interface LogHandlers extends Record<LogMethodName, UntypedHandleCall> {
+  Produce: Unary;
+  ProduceStream: Bidirectional;
+  ProduceBatches: Bidirectional;
+  ProduceGroups: Bidirectional;
+  ProduceAll: Unary;
+  ListTopics: Unary;
+  Consume: Unary;
+  ConsumeStream: ServerStream;
+  ConsumeBatches: ServerStream;
+  CreateProducer: Unary;
+  GetOffsets: Unary;
+  GetServers: Unary;
+}
+
+export interface LogServiceOptions {
+  readonly observer: Observer;
+  readonly subjectAt: SubjectAt;
+  /** The name of this server in the log's list of servers. */
+  readonly name: string;
+  /** The servers, with the addresses that this client can reach. */
+  readonly serversAt: (call: UnaryCall) => ServersInfo;
+}
+
+/** The methods of `log.v1.Log` over one log. */
+export class LogService {
+  readonly #tails: Tails;
+  readonly #statusOf: StatusOf;
+  readonly #subjectAt: SubjectAt;
+  readonly #name: string;
+  readonly #serversAt: LogServiceOptions["serversAt"];
+  readonly #inFlight = new InFlightBytes();
+  readonly #produceStreams = new Set<ProduceStream | ProduceGroups>();
+  #stopped: ProglogError | undefined;
+
+  constructor(tails: Tails, options: LogServiceOptions) {
+    this.#tails = tails;
+    this.#subjectAt = options.subjectAt;
+    this.#name = options.name;
+    this.#statusOf = statusWith(options.observer);
+    this.#serversAt = options.serversAt;
+  }
+
+  /** The implementation of `LOG_METHODS` for `server.addService`. */
+  handlers(): LogHandlers {
+    const { log } = this.#tails;
+    const records = recordAppends(log);
+    const batches = batchAppends(log);
+    const statusOf = this.#statusOf;
+    return {
+      Produce: unaryInSteps(
+        statusOf,
+        (request, call) => {
+          this.#checkOpen();
+          return records.propose(request, {
+            span: spanOf(call),
+            origin: new CallOrigin(call, this.#subjectAt),
+            access: openCallOf(call)?.access,
+          });
+        },
+        (answer) => records.encode(answer),
+      ),
+      ProduceStream: (call) => this.#produceStream(call, records),
+      ProduceBatches: (call) => this.#produceStream(call, batches),
+      ProduceGroups: (call) => this.#produceGroups(call, records),
+      Consume: unaryCounted(statusOf, (request, call) => {
+        this.#checkOpen();
+        const signal = lazySignalOf(call);
+        const turn = (make: () => Promise<Buffer>): Promise<Buffer> =>
+          inRoomOf(call, signal, async () => counted(call, await make()));
+        const access = openCallOf(call)?.access;
+        return consume(this.#tails, request, signal, spanOf(call), turn, access);
+      }),
+      ConsumeStream: (call) => this.#consumeStream(call, CONSUME_RESPONSES),
+      ConsumeBatches: (call) => this.#consumeStream(call, BATCHES),
+      ProduceAll: unary(statusOf, (request, call) => this.#produceAll(request, call)),
+      ListTopics: unary(statusOf, async (request, call) => {
+        this.#checkOpen();
+        const { log } = this.#tails;
+        const asked = decodeListTopicsRequest(request);
+        return encodeListTopicsResponse(await listTopics(log, asked, openCallOf(call)?.access));
+      }),
+      CreateProducer: unary(statusOf, (request, call) => this.#createProducer(request, call)),
+      GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
+      GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
+    };
+  }
+
+  /**
+   * Ends each stream of appends once its proposed appends are answered, and rejects new calls.
+   * `GetServers` is still answered, so that clients find the other servers.
+   */
+  stop(error: ProglogError): void {
+    this.#stopped = error;
+    for (const stream of this.#produceStreams) stream.stop(error);
+  }
+
+  #checkOpen(): void {
+    if (this.#stopped !== undefined) throw this.#stopped;
+  }
+
+  #consumeStream(call: ServerWritableStream<Buffer, Buffer>, format: TailFormat): void {
+    consumeStream(this.#tails, call, { format, statusOf: this.#statusOf });
+  }
+
+  #produceStream(call: ServerDuplexStream<Buffer, Buffer>, appends: AppendMethod): void {
+    const stream = new ProduceStream(call, {
+      appends,
+      inFlight: this.#inFlight,
+      statusOf: this.#statusOf,
+      subjectAt: this.#subjectAt,
+      onClose: (closed) => this.#produceStreams.delete(closed),
+    });
+    this.#produceStreams.add(stream);
+    if (this.#stopped !== undefined) stream.stop(this.#stopped);
+  }
+
+  #produceGroups(call: ServerDuplexStream<Buffer, Buffer>, appends: AppendMethod): void {
+    const stream = new ProduceGroups(call, {
+      appends,
+      inFlight: this.#inFlight,
+      statusOf: this.#statusOf,
+      subjectAt: this.#subjectAt,
+      onClose: (closed) => this.#produceStreams.delete(closed),
+    });
+    this.#produceStreams.add(stream);
+    if (this.#stopped !== undefined) stream.stop(this.#stopped);
+  }
+
+  async #produceAll(bytes: Buffer, call: UnaryCall): Promise<Buffer> {
+    const { log } = this.#tails;
+    this.#checkOpen();
+    if (log.appendAll === undefined)
+      throw new ProglogError("UNKNOWN_LOG", "this log has no topics");
+    const access = openCallOf(call)?.access;
+    const batches = decodeProduceAllRequest(bytes).map((request) => {
+      const { batch, expectedOffset } = request;
+      return { to: targetOf(log, request, access) ?? DEFAULT, batch, expectedOffset };
+    });
+    const origin = new CallOrigin(call, this.#subjectAt);
+    const signal = lazySignalOf(call)();
+    const appended = await log.appendAll(batches, { signal, span: spanOf(call), origin });
+    const { term } = log.servers();
+    const answers = appended.map(({ baseOffset, topicEpoch }, at) => {
+      const { recordCount } = readBatchHeader((batches[at] as TargetedBatch).batch);
+      return { baseOffset, recordCount, term, duplicate: false, topicEpoch };
+    });
+    return encodeProduceAllResponse(answers);
+  }
+
+  /** The producer can write to all topics. */
+  async #createProducer(bytes: Buffer, call: UnaryCall): Promise<Buffer> {
+    const { log } = this.#tails;
+    const signal = lazySignalOf(call);
+    const origin = new CallOrigin(call, this.#subjectAt);
+    this.#checkOpen();
+    const request = decodeCreateProducerRequest(bytes);
+    targetOf(log, request, openCallOf(call)?.access);
+    if (Buffer.byteLength(request.name) > limits.producerNameBytesMax) {
+      throw new ProglogError(
+        "INVALID_ARGUMENT",
+        `the producer's name is too long: at most ${limits.producerNameBytesMax} bytes are allowed`,
+      );
+    }
+    const identity = await log.createProducer(request.name, signal(), origin);
+    return encodeCreateProducerResponse(identity);
+  }
+
+  async #getOffsets(bytes: Buffer, call: UnaryCall): Promise<Buffer> {
+    const signal = lazySignalOf(call);
+    this.#checkOpen();
+    const request = decodeGetOffsetsRequest(bytes);
+    const { log } = await tailsOf(this.#tails, request, openCallOf(call)?.access, signal);
+    const { timestampMs, linearizable } = request;
+    const { topicEpoch } = log;
+    if (timestampMs !== undefined) {
+      const offsets = await offsetsSince(log, timestampMs, signal());
+      return encodeGetOffsetsResponse({ ...offsets, topicEpoch }, linearizable);
+    }
+    const { lowestOffset: lowest, highWatermark: next } = log;
+    const offsets = { lowest, next, atTimestamp: undefined, topicEpoch };
+    return encodeGetOffsetsResponse(offsets, linearizable);
+  }
+
+  /**
+   * A server that is shutting down never lists itself as the leader, even if there is no other
+   * leader yet.
+   */
+  #getServers(bytes: Buffer, call: UnaryCall): Buffer {
+    decodeGetServersRequest(bytes);
+    const listed = this.#serversAt(call);
+    if (this.#stopped === undefined) return encodeGetServersResponse(listed);
+    const servers = listed.servers.map((server) =>
+      server.id === this.#name ? { ...server, isLeader: false } : server,
+    );
+    return encodeGetServersResponse({ ...listed, servers });
+  }
+}

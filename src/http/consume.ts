@@ -1,0 +1,123 @@
+import { asWholeNumber, invalid } from "../api/index.ts";
+import { offsetOutOfRange } from "../base/index.ts";
+import { isBehind, offsetsSince } from "../service/index.ts";
+import type { CommitLog } from "../service/index.ts";
+import type { GatewayContext } from "./context.ts";
+import { readFlag, readQuery } from "./exchange.ts";
+import type { Exchange, Query } from "./exchange.ts";
+import { readPosition } from "./position.ts";
+import { LAST_OF_ALL, RecordStream, STREAM_TYPES } from "./stream.ts";
+import type { StreamKind } from "./stream.ts";
+import { readTopic, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
+
+const PARAMETERS = ["offset", "from", "limit", "follow", "min_offset", ...TOPIC_PARAMETERS];
+
+/**
+ * `GET /v1/records?offset=&from=&limit=&follow=&min_offset=`: records from an offset on, as NDJSON,
+ * or as server-sent events if the client accepts them. By default NDJSON ends at the last committed
+ * record, and events continue with new records, because an `EventSource` reconnects when a stream
+ * ends. With `min_offset`, the server first waits until it has that record.
+ */
+export async function consumeRecords(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const { headers, method } = exchange.request;
+  const kind: StreamKind = headers.accept?.includes(STREAM_TYPES.sse) === true ? "sse" : "ndjson";
+  const query = readQuery(exchange.search, PARAMETERS);
+  const follow = readFlag(query, "follow") ?? kind === "sse";
+  const limit = readLimit(query);
+  const lastEventId = kind === "sse" ? headers["last-event-id"] : undefined;
+  if (lastEventId === LAST_OF_ALL) {
+    exchange.empty(204);
+    return;
+  }
+  const tails = await tailsIn(context, query, exchange);
+  const { log } = tails;
+  const resumeAt = readLastEventId(lastEventId);
+  const minOffset = readMinOffset(query);
+  if (minOffset !== undefined && isBehind(log, { ...readTopic(query), minOffset })) {
+    await tails.waitFor(minOffset, exchange.signal);
+  }
+  // For a client that resumes, the end of the log at its first request is unknown.
+  const isFromEnd = query.get("from") === "end";
+  const needsStart = resumeAt === undefined || (limit > 0 && !isFromEnd);
+  const start = needsStart ? await readStart(log, query, exchange) : 0;
+  const offset = resumeAt ?? start;
+  const left = needsStart && limit > 0 ? Math.min(limit, start + limit - offset) : limit;
+  if (limit > 0 && left <= 0) {
+    // An `EventSource` that has received all records reconnects until it gets this status.
+    exchange.empty(204);
+    return;
+  }
+  const maxRecords = follow ? left : await countUntilEnd(log, offset, left, exchange);
+  if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
+  if (exchange.response.destroyed) return;
+  exchange.throwIfRevoked();
+
+  if (method === "HEAD" || (maxRecords === 0 && !follow)) {
+    exchange.startStream(STREAM_TYPES[kind]);
+    exchange.response.end();
+    return;
+  }
+  const stream = new RecordStream(exchange, kind, context.limits, (closed) => {
+    context.streams.delete(closed);
+  });
+  stream.follow(tails, { offset, maxRecords, endOffset: follow ? undefined : log.highWatermark });
+  if (resumeAt === undefined && isFromEnd) stream.tellPlace(offset);
+  if (isFromEnd && maxRecords === left) stream.endsWith(LAST_OF_ALL);
+  context.streams.add(stream);
+  exchange.follows(stream);
+  exchange.startStream(STREAM_TYPES[kind]);
+}
+
+function readMinOffset(query: Query): number | undefined {
+  const text = query.get("min_offset");
+  return text === undefined ? undefined : asWholeNumber(text, "min_offset");
+}
+
+/** 0: no limit. */
+function readLimit(query: Query): number {
+  const text = query.get("limit");
+  if (text === undefined) return 0;
+  const limit = asWholeNumber(text, "limit");
+  if (limit === 0) throw invalid('"limit" must be at least 1');
+  return limit;
+}
+
+/**
+ * The offset after the last event that the client received. The id -1 means before the first
+ * record.
+ */
+function readLastEventId(header: string | string[] | undefined): number | undefined {
+  if (header === undefined || header === "") return undefined;
+  if (header === "-1") return 0;
+  return asWholeNumber(header, "Last-Event-ID", Number.MAX_SAFE_INTEGER - 1) + 1;
+}
+
+async function readStart(log: CommitLog, query: Query, exchange: Exchange): Promise<number> {
+  const offset = query.get("offset");
+  const from = query.get("from");
+  if (offset !== undefined) {
+    if (from === undefined) return asWholeNumber(offset, "offset");
+    throw invalid('"offset" and "from" are both given: give one of them');
+  }
+  const position = readPosition(from ?? "start", "from");
+  if (position === "start") return log.lowestOffset;
+  if (position === "end") return log.highWatermark;
+  if (typeof position === "number") return position;
+  const { atTimestamp, next } = await offsetsSince(log, position.getTime(), exchange.signal);
+  return atTimestamp ?? next;
+}
+
+/**
+ * The number of committed records from `offset` on, up to the limit. Throws if the offset is beyond
+ * the end.
+ */
+async function countUntilEnd(
+  log: CommitLog,
+  offset: number,
+  limit: number,
+  exchange: Exchange,
+): Promise<number> {
+  if (offset >= log.highWatermark) await log.readBarrier(exchange.signal);
+  if (offset > log.highWatermark) throw offsetOutOfRange(offset, log);
+  return Math.min(limit || Infinity, Math.max(0, log.highWatermark - offset));
+}

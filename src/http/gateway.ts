@@ -1,0 +1,245 @@
+import { createServer } from "node:http";
+import type { IncomingMessage, Server, ServerResponse } from "node:http";
+import { quote } from "../api/index.ts";
+import { ProglogError, silentCallObserver, silentObserver, systemClock } from "../base/index.ts";
+import type { CallObserver, Clock, Observer } from "../base/index.ts";
+import { permissionOfRoute } from "../service/index.ts";
+import type { ClusterControl, Gate, Meter, ExternalPort, Tails } from "../service/index.ts";
+import { BodyReader } from "./body.ts";
+import { HttpConnections } from "./connections.ts";
+import type { OpenRequest } from "./connections.ts";
+import { HTTP_LIMITS } from "./context.ts";
+import type { GatewayContext, HttpLimits, OpenStream, Readiness } from "./context.ts";
+import { Exchange } from "./exchange.ts";
+import type { ExchangeHost } from "./exchange.ts";
+import { Http2Requests } from "./http2-requests.ts";
+import type { StreamReceiver } from "./http2-requests.ts";
+import * as limits from "./limits.ts";
+import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
+import type { OriginOptions } from "./origin.ts";
+import { handlerOf, kindOf, methodsOf, ROUTES } from "./routes.ts";
+import { topicIn } from "./topics.ts";
+
+export interface HttpGatewayOptions extends Partial<OriginOptions> {
+  /** Shared with the gRPC server of the same log. */
+  readonly tails: Tails;
+  /** The result of `/readyz`. Default: ready until the gateway closes. */
+  readonly readiness?: () => Readiness;
+  /** The content of `/metrics`. Default: the path returns 404. */
+  readonly metrics?: (() => string | Promise<string>) | undefined;
+  /** The port for clients outside the network. Default: all clients are inside. */
+  readonly external?: ExternalPort | undefined;
+  /** Answers the requests about consumer groups. Default: their paths return 404. */
+  readonly control?: ClusterControl | undefined;
+  readonly observer?: Observer;
+  /** Receives every request. */
+  readonly calls?: CallObserver | undefined;
+  readonly clock?: Clock;
+  readonly limits?: Partial<HttpLimits>;
+  /** Checks permissions. Default: every caller may call everything. */
+  readonly gate?: Gate | undefined;
+  /** Counts the memory held for callers. Default: the meter of the process. */
+  readonly meter?: Meter | undefined;
+}
+
+export interface HttpGateway {
+  /** Call `listen`, pass sockets with `server.emit("connection", socket)`, or both. */
+  readonly server: Server;
+  /** Answers requests over HTTP/2, on connections that a gRPC server has accepted. */
+  readonly receiveStream: StreamReceiver;
+  /**
+   * Shuts down: accepts no new connections, ends streams that follow the log, and answers open
+   * requests. After `timeoutMs` it closes the remaining connections.
+   */
+  close(timeoutMs?: number): Promise<void>;
+}
+
+/** The log over HTTP/1.1 and HTTP/2, with JSON. */
+export function createHttpGateway(options: HttpGatewayOptions): HttpGateway {
+  return new Gateway(options);
+}
+
+class Gateway implements HttpGateway, ExchangeHost {
+  readonly server: Server;
+  readonly receiveStream: StreamReceiver;
+  readonly limits: HttpLimits;
+  readonly bodies: BodyReader;
+  readonly observer: Observer;
+  readonly calls: CallObserver;
+  readonly kindOf: ExchangeHost["kindOf"] = kindOf;
+  readonly #originCheck: OriginCheck;
+  readonly #gate: Gate | undefined;
+  readonly #context: GatewayContext;
+  readonly #streams = new Set<OpenStream>();
+  /** The number of open requests. */
+  #unanswered = 0;
+  readonly #connections: HttpConnections;
+  #closing: Promise<void> | undefined;
+  #onIdle: (() => void) | undefined;
+
+  constructor(options: HttpGatewayOptions) {
+    const { tails, allowedOrigins = [], allowedHosts = [] } = options;
+    this.limits = { ...HTTP_LIMITS, ...options.limits };
+    this.bodies = new BodyReader(this.limits);
+    this.observer = options.observer ?? silentObserver;
+    this.#connections = new HttpConnections({
+      requestsAheadMax: this.limits.requestsAheadMax,
+      observer: this.observer,
+      meter: options.meter,
+    });
+    this.calls = options.calls ?? silentCallObserver;
+    this.#gate = options.gate;
+    this.#originCheck = new OriginCheck({ allowedOrigins, allowedHosts });
+    this.#context = {
+      log: tails.log,
+      tails,
+      clock: options.clock ?? systemClock,
+      limits: this.limits,
+      streams: this.#streams,
+      readiness: options.readiness ?? (() => ({ ready: true })),
+      metrics: options.metrics,
+      external: options.external,
+      control: options.control,
+    };
+    this.server = this.#createServer();
+    const streams = new Http2Requests(this.limits, (...request) => this.#begin(...request));
+    this.receiveStream = streams.receive;
+  }
+
+  get closing(): boolean {
+    return this.#closing !== undefined;
+  }
+
+  close(timeoutMs: number = limits.drainTimeoutMs): Promise<void> {
+    this.#closing ??= this.#close(timeoutMs);
+    return this.#closing;
+  }
+
+  #createServer(): Server {
+    const { headerBytesMax, headersTimeoutMs, requestTimeoutMs, idleTimeoutMs } = this.limits;
+    const server = createServer({
+      maxHeaderSize: headerBytesMax,
+      headersTimeout: headersTimeoutMs,
+      requestTimeout: requestTimeoutMs,
+      keepAliveTimeout: idleTimeoutMs,
+      connectionsCheckingInterval: this.limits.timeoutsCheckIntervalMs,
+      noDelay: true,
+      // The client of a stream sends no data, so TCP keep-alive has to detect that it is gone.
+      keepAlive: true,
+      keepAliveInitialDelay: limits.keepaliveIntervalMs,
+    });
+    server.maxConnections = limits.connectionsMax;
+    server.on("request", (request, response) => this.#receive(request, response, false));
+    server.on("checkContinue", (request, response) => this.#receive(request, response, true));
+    // Node starts its check of timeouts at this event, and this server may never listen.
+    server.emit("listening");
+    return server;
+  }
+
+  #receive(request: IncomingMessage, response: ServerResponse, awaitsContinue: boolean): void {
+    this.#connections.take(request, response, (open) => {
+      this.#begin(request, response, open, awaitsContinue);
+    });
+  }
+
+  #begin(
+    request: IncomingMessage,
+    response: ServerResponse,
+    open: OpenRequest,
+    awaitsContinue: boolean,
+  ): void {
+    const exchange = new Exchange(this, request, response, open, awaitsContinue);
+    this.#unanswered += 1;
+    response.once("close", () => {
+      this.#unanswered -= 1;
+      if (this.#unanswered === 0) this.#onIdle?.();
+    });
+    void this.#serve(exchange);
+  }
+
+  async #serve(exchange: Exchange): Promise<void> {
+    const { request, path } = exchange;
+    const method = request.method ?? "";
+    try {
+      const isOpen = permissionOfRoute(method, path)?.scope === "none";
+      exchange.headers = this.#originCheck.admit(request, isOpen);
+      if (this.closing) throw shutdownError();
+      if (exchange.open.isRefused) {
+        exchange.headers = { ...exchange.headers, "retry-after": "1" };
+        throw new ProglogError(
+          "UNAVAILABLE",
+          "the server has not enough memory for further requests: retry later",
+        );
+      }
+      const route = ROUTES.get(path);
+      if (route === undefined) {
+        throw new ProglogError("UNKNOWN_METHOD", `the path ${quote(path)} does not exist`);
+      }
+      const handler = handlerOf(route, method);
+      if (handler !== undefined) {
+        if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
+        await handler(this.#context, exchange);
+      } else if (method === "OPTIONS") {
+        const preflight = isPreflight(request) ? PREFLIGHT_HEADERS : undefined;
+        exchange.empty(204, { allow: methodsOf(route), ...preflight });
+      } else {
+        exchange.json(405, methodError(method, path), { allow: methodsOf(route) });
+      }
+    } catch (caught) {
+      exchange.fail(caught);
+    }
+  }
+
+  /** Throws if the caller has no permission. If it is revoked later, the request is ended. */
+  #enter(gate: Gate, exchange: Exchange, method: string): void {
+    const { response, path } = exchange;
+    const caller = gate.callerOf(exchange.open.socket);
+    const permission = permissionOfRoute(method, path);
+    const access = gate.accessOf(caller, permission, `${method} ${path}`);
+    // The handlers check groups, and the topics of a list.
+    const refusal =
+      permission?.scope === "topic"
+        ? access.refusal(topicIn(exchange.search))
+        : access.refusalAtStart();
+    if (refusal !== undefined) throw refusal;
+    exchange.origin = { subject: caller.subject, deadlineMs: undefined };
+    if (permission?.scope === "none") return;
+    exchange.access = access;
+    response.once(
+      "close",
+      gate.watch(access, (error) => exchange.revoke(error)),
+    );
+  }
+
+  async #close(timeoutMs: number): Promise<void> {
+    const { server } = this;
+    // Frees the port. It also stops Node's timer for timeouts, which runs even without a port.
+    const closed = new Promise<void>((resolve) => server.close(() => resolve()));
+    for (const stream of this.#streams) stream.stop(shutdownError());
+    server.closeIdleConnections();
+    await this.#idle(timeoutMs);
+    server.closeAllConnections();
+    await closed;
+  }
+
+  /** Resolves when every request is answered, or after the time limit. */
+  #idle(timeoutMs: number): Promise<void> {
+    if (this.#unanswered === 0) return Promise.resolve();
+    return new Promise((resolve) => {
+      const timer = setTimeout(resolve, timeoutMs);
+      this.#onIdle = () => {
+        clearTimeout(timer);
+        resolve();
+      };
+    });
+  }
+}
+
+function shutdownError(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the server is shutting down", { notAppended: true });
+}
+
+function methodError(method: string, path: string): unknown {
+  const message = `${quote(path)} does not support ${method}`;
+  return { error: { code: "UNKNOWN_METHOD", message, details: { method } } };
+}

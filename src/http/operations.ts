@@ -1,0 +1,68 @@
+/** Routes for operators and clients: the servers, the offsets, health and metrics. */
+import { asWholeNumber } from "../api/index.ts";
+import { ProglogError } from "../base/index.ts";
+import { offsetsSince, serversFrom } from "../service/index.ts";
+import type { GatewayContext } from "./context.ts";
+import { readQuery } from "./exchange.ts";
+import type { Exchange } from "./exchange.ts";
+import { OPENAPI } from "./openapi.ts";
+import { tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
+
+const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
+const NOT_CACHED = { "cache-control": "no-store" };
+
+export function getServers({ log, external }: GatewayContext, exchange: Exchange): void {
+  readQuery(exchange.search, []);
+  const { localPort } = exchange.request.socket;
+  const { servers, clusterId, term } = serversFrom(localPort, log.servers(), external);
+  exchange.json(200, {
+    servers: servers.map((server) => ({
+      id: server.id,
+      rpc_addr: server.rpcAddress,
+      http_addr: server.httpAddress,
+      is_leader: server.isLeader,
+      role: server.role,
+      high_watermark: server.highWatermark ?? null,
+      fsync_relaxed: server.fsyncRelaxed,
+    })),
+    cluster_id: clusterId,
+    term,
+  });
+}
+
+export async function getOffsets(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const query = readQuery(exchange.search, ["timestamp_ms", ...TOPIC_PARAMETERS]);
+  const { log } = await tailsIn(context, query, exchange);
+  const timestamp = query.get("timestamp_ms");
+  const { topicEpoch } = log;
+  const epoch = topicEpoch === undefined ? {} : { topic_epoch: topicEpoch };
+  if (timestamp === undefined) {
+    exchange.json(200, { lowest: log.lowestOffset, next: log.highWatermark, ...epoch });
+    return;
+  }
+  const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
+  const { lowest, next, atTimestamp } = await offsetsSince(log, timestampMs, exchange.signal);
+  exchange.json(200, { lowest, next, at_timestamp: atTimestamp ?? null, ...epoch });
+}
+
+/** Succeeds whenever the process answers. */
+export function getHealth(_context: GatewayContext, exchange: Exchange): void {
+  exchange.json(200, { status: "ok" }, NOT_CACHED);
+}
+
+export function getReadiness({ readiness }: GatewayContext, exchange: Exchange): void {
+  const answer = readiness();
+  if (!answer.ready) throw new ProglogError("UNAVAILABLE", answer.reason);
+  exchange.json(200, { status: "ready" }, NOT_CACHED);
+}
+
+export async function getMetrics({ metrics }: GatewayContext, exchange: Exchange): Promise<void> {
+  if (metrics === undefined) {
+    throw new ProglogError("UNKNOWN_METHOD", "this server collects no metrics");
+  }
+  exchange.answer(200, PROMETHEUS_TYPE, await metrics(), NOT_CACHED);
+}
+
+export function getOpenApi(_context: GatewayContext, exchange: Exchange): void {
+  exchange.json(200, OPENAPI);
+}

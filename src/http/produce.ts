@@ -1,0 +1,196 @@
+import {
+  asObject,
+  asWholeNumber,
+  fieldOf,
+  invalid,
+  JsonList,
+  readRecord,
+  readRecordFields,
+  readRecordLine,
+  RECORD_FIELDS,
+  refuseUnknownFields,
+  startOfRecord,
+} from "../api/index.ts";
+import type { JsonObject } from "../api/index.ts";
+import { assert, BatchBuilder, ProglogError } from "../base/index.ts";
+import type { AppendAnswer, AppendTarget, ProducerStamp, RecordInput } from "../base/index.ts";
+import { appendRecord } from "../service/index.ts";
+import type { GatewayContext } from "./context.ts";
+import { JSON_TYPE, readQuery } from "./exchange.ts";
+import type { Exchange, Query } from "./exchange.ts";
+import { parseJsonParts, SharedLoop } from "./json-parts.ts";
+import { TARGET_PARAMETERS, targetIn } from "./topics.ts";
+
+/**
+ * The conditions of an append. JSON has them in the body, NDJSON in the query, because its lines
+ * are records.
+ */
+interface Conditions {
+  readonly expectedOffset: number | undefined;
+  readonly stamp: ProducerStamp | undefined;
+}
+
+interface ProduceRequest extends Conditions {
+  readonly count: number;
+  recordAt(index: number): RecordInput;
+}
+
+const NEWLINE = 0x0a;
+const SEQUENCE_MAX = 2 ** 31 - 1;
+const EPOCH_MAX = 2 ** 15 - 1;
+const NDJSON_TYPE = /^application\/(x-ndjson|ndjson|jsonl|x-jsonlines)\s*(;|$)/i;
+const SINGLE: ReadonlySet<string> = new Set([...RECORD_FIELDS, "expected_offset", "producer"]);
+const SEVERAL: ReadonlySet<string> = new Set(["records", "expected_offset", "producer"]);
+const PRODUCER: readonly string[] = ["id", "epoch", "sequence"];
+const NDJSON_PARAMETERS: readonly string[] = [
+  "expected_offset",
+  "producer_id",
+  "producer_epoch",
+  "producer_sequence",
+];
+
+/**
+ * `POST /v1/records` → `{"offsets":[…]}`. The records of one request are one batch: they get
+ * consecutive offsets in their order, and either all of them are appended or none.
+ */
+export async function produceRecords(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const isNdjson = NDJSON_TYPE.test(exchange.request.headers["content-type"] ?? "");
+  const parameters = isNdjson ? NDJSON_PARAMETERS : [];
+  const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
+  const to = targetIn(context, query);
+  const body = await exchange.readBody((start) =>
+    hasOneRecord(start, isNdjson) ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
+  );
+  // The encoded batch takes about as much memory again.
+  exchange.open.hold(body.length);
+  const { jsonDepthMax: depthMax, recordsMax } = context.limits;
+  const { clock } = context;
+  const request = isNdjson
+    ? readNdjson(body, query, recordsMax)
+    : readJson(await parseJsonParts(body, { depthMax, entriesMax: recordsMax, clock }));
+  if (request.count === 0) throw invalid("there are no records in the request");
+  if (request.count > recordsMax) {
+    throw new ProglogError("BATCH_TOO_LARGE", `the request has more than ${recordsMax} records`);
+  }
+  const answer = await append(context, exchange, request, to);
+  const count = request.count === 1 ? 1 : answer.recordCount;
+  const offsets = Array.from({ length: count }, (_, index) => answer.baseOffset + index);
+  const duplicate = answer.duplicate ? ',"duplicate":true' : "";
+  const { topicEpoch } = answer;
+  const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
+  exchange.answer(200, JSON_TYPE, `{"offsets":[${offsets.join(",")}]${duplicate}${epoch}}\n`);
+}
+
+/** Matches the conditions of an append before its first other field, and the name of that field. */
+const FIRST_FIELD =
+  /^\s*\{\s*(?:"(?:expected_offset|producer)"\s*:\s*(?:\{[^{}]*\}|[^\s,{}[\]]+)\s*,\s*)*"(\w*)"/;
+/** The conditions are shorter than this. */
+const FIRST_FIELD_BYTES_MAX = 1_024;
+
+/** Whether a body that is too long has only one record, judged by its start. */
+function hasOneRecord(start: Buffer, isNdjson: boolean): boolean {
+  if (isNdjson) return splitLines(start, 2).length === 1;
+  const field = FIRST_FIELD.exec(start.toString("latin1", 0, FIRST_FIELD_BYTES_MAX))?.[1];
+  return field !== undefined && field !== "records";
+}
+
+async function append(
+  { log, clock }: GatewayContext,
+  exchange: Exchange,
+  request: ProduceRequest,
+  to: AppendTarget | undefined,
+): Promise<AppendAnswer> {
+  const { count, expectedOffset, stamp } = request;
+  const { signal, origin } = exchange;
+  const { span } = exchange.call;
+  if (count === 1) {
+    const record = request.recordAt(0);
+    exchange.proposed = true;
+    return appendRecord(log, record, { to, expectedOffset, stamp, signal, span, origin });
+  }
+  const builder = new BatchBuilder();
+  const nowMs = clock.now();
+  const loop = new SharedLoop(clock);
+  for (let index = 0; index < count; index++) {
+    if (!builder.add(request.recordAt(index), nowMs)) {
+      throw new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one batch");
+    }
+    if (loop.isOver) await loop.next();
+  }
+  signal.throwIfAborted();
+  const batch = builder.finish({ stamp });
+  exchange.proposed = true;
+  return log.appendBatch(batch, { to, expectedOffset, signal, span, origin });
+}
+
+/** Reads one record or `{"records":[…]}`, with the conditions in the same object. */
+function readJson(object: JsonObject): ProduceRequest {
+  const records = fieldOf(object, "records");
+  const conditions = readConditions(object);
+  if (records === undefined) {
+    refuseUnknownFields(object, SINGLE, "the record");
+    return { ...conditions, count: 1, recordAt: () => readRecordFields(object, "the record") };
+  }
+  refuseUnknownFields(object, SEVERAL, "the body");
+  if (!(records instanceof JsonList)) throw invalid('"records" must be a list');
+  return {
+    ...conditions,
+    count: records.length,
+    recordAt: (index) => readRecord(records.at(index), `records[${index}]`),
+  };
+}
+
+/** Reads one record per line; blank lines are skipped. */
+function readNdjson(body: Buffer, query: Query, recordsMax: number): ProduceRequest {
+  // One line more than allowed is enough to reject the request.
+  const lines = splitLines(body, recordsMax + 1);
+  const stamp = ["producer_id", "producer_epoch", "producer_sequence"].map((name) =>
+    query.get(name),
+  );
+  return {
+    expectedOffset: readExpectedOffset(query.get("expected_offset")),
+    stamp: stamp.every((part) => part === undefined) ? undefined : readStamp(stamp),
+    count: lines.length,
+    recordAt: (index) => {
+      const record = readRecordLine(lines[index] as Buffer, `record ${index}`);
+      assert(record !== undefined, "the line is not blank");
+      return record;
+    },
+  };
+}
+
+function readConditions(object: JsonObject): Conditions {
+  const expectedOffset = readExpectedOffset(fieldOf(object, "expected_offset"));
+  const producer = fieldOf(object, "producer");
+  if (producer === undefined) return { expectedOffset, stamp: undefined };
+  const stamp = asObject(producer, '"producer"');
+  refuseUnknownFields(stamp, new Set(PRODUCER), '"producer"');
+  return { expectedOffset, stamp: readStamp(PRODUCER.map((name) => fieldOf(stamp, name))) };
+}
+
+function readExpectedOffset(value: unknown): number | undefined {
+  return value === undefined ? undefined : asWholeNumber(value, "expected_offset");
+}
+
+/** The values of `PRODUCER`, in that order; all are required. */
+function readStamp([id, epoch, sequence]: readonly unknown[]): ProducerStamp {
+  return {
+    id: asWholeNumber(id, "producer id"),
+    epoch: asWholeNumber(epoch, "producer epoch", EPOCH_MAX),
+    sequence: asWholeNumber(sequence, "producer sequence", SEQUENCE_MAX),
+  };
+}
+
+/** The first lines that are not blank. */
+function splitLines(body: Buffer, linesMax: number): Buffer[] {
+  const lines: Buffer[] = [];
+  for (let at = 0; lines.length < linesMax;) {
+    at = startOfRecord(body, at);
+    if (at === body.length) break;
+    const newline = body.indexOf(NEWLINE, at);
+    const end = newline < 0 ? body.length : newline;
+    lines.push(body.subarray(at, end));
+    at = end;
+  }
+  return lines;
+}

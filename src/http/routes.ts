@@ -1,0 +1,72 @@
+import type { CallKind } from "../base/index.ts";
+import { consumeOne, produceOne } from "./book.ts";
+import { consumeRecords } from "./consume.ts";
+import type { GatewayContext } from "./context.ts";
+import type { Exchange } from "./exchange.ts";
+import { deleteGroup, describeGroup, listGroups, resetGroup } from "./groups.ts";
+import {
+  getHealth,
+  getMetrics,
+  getOffsets,
+  getOpenApi,
+  getReadiness,
+  getServers,
+} from "./operations.ts";
+import { produceRecords } from "./produce.ts";
+import { getTopics } from "./topics.ts";
+
+type Handler = (context: GatewayContext, exchange: Exchange) => Promise<void> | void;
+
+/** The handlers of a path. `HEAD` is answered like `GET`, without the body. */
+type Route = Readonly<Partial<Record<"GET" | "POST", Handler>>>;
+
+/** Paths must match exactly; they are not decoded or normalized. */
+export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
+  ["/", { GET: consumeOne, POST: produceOne }],
+  ["/v1/records", { GET: consumeRecords, POST: produceRecords }],
+  ["/v1/servers", { GET: getServers }],
+  ["/v1/offsets", { GET: getOffsets }],
+  ["/v1/topics", { GET: getTopics }],
+  ["/v1/groups", { GET: listGroups }],
+  ["/v1/groups/describe", { GET: describeGroup }],
+  ["/v1/groups/reset", { POST: resetGroup }],
+  ["/v1/groups/delete", { POST: deleteGroup }],
+  ["/healthz", { GET: getHealth }],
+  ["/readyz", { GET: getReadiness }],
+  ["/metrics", { GET: getMetrics }],
+  ["/openapi.json", { GET: getOpenApi }],
+]);
+
+export function handlerOf(route: Route, method: string): Handler | undefined {
+  if (method === "GET" || method === "HEAD") return route.GET;
+  return method === "POST" ? route.POST : undefined;
+}
+
+/** The value of the header `Allow`. */
+export function methodsOf(route: Route): string {
+  const methods = [route.GET && "GET, HEAD", route.POST && "POST", "OPTIONS"];
+  return methods.filter((method) => method !== undefined).join(", ");
+}
+
+const METHODS: readonly string[] = ["GET", "HEAD", "POST", "OPTIONS"];
+/** Its duration depends on the client. */
+const STREAM = "GET /v1/records";
+
+const KINDS: ReadonlyMap<string, CallKind> = new Map(
+  [...ROUTES.keys()]
+    .flatMap((path) => METHODS.map((method) => `${method} ${path}`))
+    .map((name) => [name, kind(name)]),
+);
+const OTHER = kind("other");
+
+/**
+ * The name of a request in telemetry: one for each method and path that exists, and a common one
+ * for all others, because clients can send any number of different paths.
+ */
+export function kindOf(method: string, path: string): CallKind {
+  return KINDS.get(`${method} ${path}`) ?? OTHER;
+}
+
+function kind(method: string): CallKind {
+  return { system: "http", service: "http", method, isStream: method === STREAM };
+}

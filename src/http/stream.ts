@@ -1,0 +1,224 @@
+import type { ServerResponse } from "node:http";
+import { recordToJson, recordToJsonPieces } from "../api/index.ts";
+import type { ObservedCall, ProglogError, RecordCursor } from "../base/index.ts";
+import { AnswerPlace } from "../service/index.ts";
+import type { RecordFormat, TailOptions, Tails, TailSink, TailStream } from "../service/index.ts";
+import type { OpenRequest } from "./connections.ts";
+import type { HttpLimits } from "./context.ts";
+import { errorBody } from "./exchange.ts";
+import type { Exchange } from "./exchange.ts";
+
+export type StreamKind = "ndjson" | "sse";
+
+export const STREAM_TYPES: Readonly<Record<StreamKind, string>> = {
+  ndjson: "application/x-ndjson",
+  sse: "text/event-stream",
+};
+
+/** The id of the last event of a complete stream. */
+export const LAST_OF_ALL = "end";
+
+/**
+ * Writes a stream of the log to an HTTP response. Records of the same turn of the event loop are
+ * sent as one chunk. The unsent bytes are limited: beyond the limit, the log is not read for this
+ * client.
+ */
+export class RecordStream implements TailSink {
+  readonly #response: ServerResponse;
+  readonly #call: ObservedCall;
+  readonly #kind: StreamKind;
+  readonly #limits: HttpLimits;
+  readonly #onClose: (stream: RecordStream) => void;
+  #tail: TailStream | undefined;
+  #pending: Buffer[] = [];
+  #pendingBytes = 0;
+  /** Bytes written to the response and not yet sent. */
+  #unsentBytes = 0;
+  #held = false;
+  #ended = false;
+  #heartbeat: NodeJS.Timeout | undefined;
+  #active = false;
+  /** The last chunk ended within a record, so nothing else can be written. */
+  #isInRecord = false;
+  #lastId: string | undefined;
+  readonly #open: OpenRequest;
+  readonly #place: AnswerPlace;
+
+  constructor(
+    { response, call, open }: Pick<Exchange, "response" | "call" | "open">,
+    kind: StreamKind,
+    limits: HttpLimits,
+    onClose: (stream: RecordStream) => void,
+  ) {
+    this.#response = response;
+    this.#call = call;
+    this.#kind = kind;
+    this.#limits = limits;
+    this.#onClose = onClose;
+    this.#open = open;
+    this.#place = new AnswerPlace(open.answers, () => this.#tail?.resume());
+  }
+
+  /**
+   * Starts the stream. Nothing is written before the next turn of the event loop. Throws the errors
+   * of `Tails.follow`.
+   */
+  follow(tails: Tails, options: Omit<TailOptions, "format">): void {
+    const format = this.#kind === "sse" ? SERVER_SENT_EVENTS : NDJSON;
+    this.#tail = tails.follow(this, { ...options, format });
+    this.#response.once("close", () => this.#close());
+    if (this.#kind !== "sse") return;
+    this.#heartbeat = setInterval(() => this.#beat(), this.#limits.heartbeatMs);
+    this.#heartbeat.unref();
+  }
+
+  /**
+   * Sends the position as an event id without data. A client that reconnects before its first
+   * record sends this id, and continues at the same offset although the end of the log has moved.
+   */
+  tellPlace(offset: number): void {
+    if (this.#kind === "sse") this.#push(Buffer.from(`id: ${offset - 1}\n\n`));
+  }
+
+  /** Sets the id that is sent after the last record. A client that reconnects sends it back. */
+  endsWith(id: string): void {
+    this.#lastId = id;
+  }
+
+  hasRoom(): boolean {
+    return this.#place.reserve();
+  }
+
+  releaseRoom(): void {
+    this.#place.release();
+  }
+
+  write(chunk: Buffer, isPartial = false): boolean {
+    this.#isInRecord = isPartial;
+    this.#active = true;
+    this.#call.sent(chunk.length);
+    this.#push(chunk);
+    this.#place.release();
+    return !this.#held;
+  }
+
+  end(): void {
+    if (this.#ended) return;
+    if (this.#kind === "sse" && this.#lastId !== undefined) {
+      this.#push(Buffer.from(`id: ${this.#lastId}\n\n`));
+    }
+    this.#finish();
+  }
+
+  #finish(): void {
+    this.#flush();
+    this.#ended = true;
+    this.#response.end();
+  }
+
+  /**
+   * Ends the stream with an error. The answer has already begun, so the error is its last line or
+   * event. Temporary errors are not sent as an event: an `EventSource` reconnects and resumes by
+   * itself. Within a record, the response is broken off, so that no client takes a part for the whole.
+   */
+  fail(error: ProglogError): void {
+    if (this.#ended) return;
+    if (this.#isInRecord) {
+      this.#ended = true;
+      this.#response.destroy(error);
+      return;
+    }
+    const json = JSON.stringify(errorBody(error));
+    if (this.#kind === "ndjson") this.write(Buffer.from(`${json}\n`));
+    else if (!error.retryable) {
+      this.write(Buffer.from(`event: failure\ndata: ${json}\n\n`));
+    }
+    this.#finish();
+  }
+
+  /** Ends the stream because the server shuts down, or because the permission was revoked. */
+  stop(error: ProglogError): void {
+    this.#tail?.close();
+    this.fail(error);
+  }
+
+  #push(chunk: Buffer): void {
+    if (this.#pending.length === 0) process.nextTick(() => this.#flush());
+    this.#pending.push(chunk);
+    this.#pendingBytes += chunk.length;
+    this.#open.holdAnswer(chunk.length);
+    this.#held = this.#pendingBytes + this.#unsentBytes >= this.#limits.streamBufferBytesMax;
+  }
+
+  #flush(): void {
+    const bytes = this.#pendingBytes;
+    if (bytes === 0 || this.#ended) return;
+    const chunk = this.#pending.length === 1 ? this.#pending[0] : Buffer.concat(this.#pending);
+    this.#pending = [];
+    this.#pendingBytes = 0;
+    this.#unsentBytes += bytes;
+    this.#response.write(chunk, () => this.#sent(bytes));
+  }
+
+  #sent(bytes: number): void {
+    this.#unsentBytes -= bytes;
+    this.#open.holdAnswer(-bytes);
+    if (!this.#held || this.#unsentBytes > this.#limits.streamBufferBytesMax / 2) return;
+    this.#held = false;
+    this.#tail?.resume();
+  }
+
+  #beat(): void {
+    if (!this.#active && !this.#isInRecord && this.#unsentBytes === 0) this.#push(HEARTBEAT);
+    this.#active = false;
+  }
+
+  #close(): void {
+    this.#ended = true;
+    this.#pending = [];
+    this.#place.release();
+    clearInterval(this.#heartbeat);
+    this.#tail?.close();
+    this.#onClose(this);
+  }
+}
+
+/** A comment, which `EventSource` ignores. */
+const HEARTBEAT = Buffer.from(":\n\n");
+
+/** Encodes the record at the cursor as JSON, without a line end. */
+function encodeRecordJson(cursor: RecordCursor): string {
+  return recordToJson({
+    offset: cursor.offset,
+    timestampMs: cursor.timestampMs,
+    key: cursor.keyStart < 0 ? null : cursor.key(),
+    value: cursor.value(),
+    headers: cursor.headerCount === 0 ? [] : cursor.headers(),
+  });
+}
+
+function* framed(head: string, pieces: Iterable<string>, tail: string): Generator<Buffer, void> {
+  if (head !== "") yield Buffer.from(head);
+  for (const piece of pieces) yield Buffer.from(piece);
+  yield Buffer.from(tail);
+}
+
+/** One line per record. */
+const NDJSON: RecordFormat = Object.freeze({
+  kind: "records",
+  encode: (cursor: RecordCursor) => Buffer.from(`${encodeRecordJson(cursor)}\n`),
+  encodeInPieces: (cursor: RecordCursor, bytes: () => Uint8Array) =>
+    framed("", recordToJsonPieces(cursor, bytes), "\n"),
+});
+
+/**
+ * One event per record, as in WHATWG's server-sent events. The id is the offset, so that a client
+ * can resume.
+ */
+const SERVER_SENT_EVENTS: RecordFormat = Object.freeze({
+  kind: "records",
+  encode: (cursor: RecordCursor) =>
+    Buffer.from(`id: ${cursor.offset}\ndata: ${encodeRecordJson(cursor)}\n\n`),
+  encodeInPieces: (cursor: RecordCursor, bytes: () => Uint8Array) =>
+    framed(`id: ${cursor.offset}\ndata: `, recordToJsonPieces(cursor, bytes), "\n\n"),
+});

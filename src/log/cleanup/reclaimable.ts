@@ -1,0 +1,73 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
+import { comparePartitions } from "../format/topic-entry.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { TopicRows } from "../segment/side-search.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
+
+/** Partitions that are looked at in one turn of the event loop. */
+const LOOKS_PER_TURN = 5_000;
+
+/** What is removed: records of topics as the table says, and those of `default` below an offset. */
+export interface Removed {
+  readonly topics: TopicTable;
+  readonly lowestOffset: number;
+}
+
+/** A segment and the next one, with the topics before each. */
+export interface SegmentStates {
+  readonly segment: Segment;
+  readonly before: TopicRows;
+  readonly next: Segment;
+  readonly after: TopicRows;
+}
+
+/**
+ * About how many bytes of a sealed segment belonged to removed records when the segment ended,
+ * without reading it: the states around it show how much each partition had.
+ */
+export async function removedBytesIn(
+  { segment, before, next, after }: SegmentStates,
+  { topics, lowestOffset }: Removed,
+): Promise<number> {
+  const inTopics = (next.head.topicBytes ?? 0) - (segment.head.topicBytes ?? 0);
+  const headers = (next.firstIndex - segment.firstIndex) * ENTRY_HEADER_BYTES;
+  const inDefault = next.head.previousBytes - headers - inTopics;
+  const share = shareBelow(lowestOffset, segment.start.offset, next.start.offset);
+  const { knownBytes, keptBytes } = await sumsOf(before, after, topics);
+  // Topics that are missing from an incomplete table may exist.
+  const mayGo = topics.isIncomplete ? knownBytes : inTopics;
+  return Math.max(0, inDefault) * share + Math.max(0, mayGo - keptBytes);
+}
+
+/** The size of the batches between two states: of all present topics, and those not removed. */
+async function sumsOf(
+  before: TopicRows,
+  after: TopicRows,
+  topics: TopicTable,
+): Promise<{ readonly knownBytes: number; readonly keptBytes: number }> {
+  let knownBytes = 0;
+  let keptBytes = 0;
+  let former = 0;
+  for (let row = 0; row < after.count; row++) {
+    if (row % LOOKS_PER_TURN === LOOKS_PER_TURN - 1) await nextTurn();
+    const { nextOffset, appendedBytes, ...id } = after.at(row);
+    // Both are sorted.
+    while (former < before.count && comparePartitions(before.at(former), id) < 0) former += 1;
+    const partition = topics.partition(id);
+    if (partition === undefined) continue;
+    const found = former < before.count ? before.at(former) : undefined;
+    const isSame = found !== undefined && comparePartitions(found, id) === 0;
+    const bytes = appendedBytes - (isSame ? found.appendedBytes : 0);
+    const share = shareBelow(partition.lowestOffset, isSame ? found.nextOffset : 0, nextOffset);
+    knownBytes += bytes;
+    keptBytes += bytes * (1 - share);
+  }
+  return { knownBytes, keptBytes };
+}
+
+/** The share of the offsets from `from` to `to` that are below `lowest`. */
+function shareBelow(lowest: number, from: number, to: number): number {
+  if (lowest <= from) return 0;
+  return lowest >= to ? 1 : (lowest - from) / (to - from);
+}

@@ -1,0 +1,61 @@
+import type { LogStart } from "../format/log-start.ts";
+import * as limits from "../limits.ts";
+import type { Segment } from "../segment/segment.ts";
+
+/** The facts about a segment that retention uses. */
+export interface SegmentFacts extends Pick<Segment, "end"> {
+  /** Without the records of topics. */
+  readonly sizeBytes: number;
+}
+
+/**
+ * The new log start, or undefined if nothing needs to be deleted. Whole segments are deleted from
+ * the front, as long as at least `retentionBytes` remain, or if they are older than `retentionMs`.
+ * One pass deletes at most a tenth of the segments, but at least one, so that a wrong setting can
+ * be noticed before the log is empty. Nothing above `commitIndex` is deleted.
+ *
+ * Records of topics keep their segments: the index does not pass `topicFront`, while the lowest
+ * offset of `default` does.
+ */
+export function planRetention(
+  segments: readonly SegmentFacts[],
+  start: LogStart,
+  now: {
+    /** The ages of all closed segments, oldest first. */
+    readonly agesMs: readonly number[];
+    readonly commitIndex: number;
+    /** The first index that a topic needs. */
+    readonly topicFront: number;
+  },
+): LogStart | undefined {
+  const isLeft = ({ end }: SegmentFacts): boolean => end.offset > start.offset;
+  const droppable = segments.slice(0, -1);
+  let bytes = segments.reduce((sum, each) => sum + (isLeft(each) ? each.sizeBytes : 0), 0);
+  let dropped = 0;
+  let next: LogStart | undefined;
+  for (const [at, segment] of droppable.entries()) {
+    if (segment.end.index - 1 > now.commitIndex) break;
+    const index = Math.max(start.index, Math.min(segment.end.index, now.topicFront));
+    const isFreed = segment.end.index > start.index && segment.end.index <= now.topicFront;
+    if (isFreed || isLeft(segment)) dropped += 1;
+    if (dropped > dropCountMax(segments.length)) break;
+    // Its records of `default` are deleted already, and only topics have needed it since. The lowest
+    // offset must not decrease.
+    if (!isLeft(segment)) {
+      next = { ...start, index };
+      continue;
+    }
+    bytes -= segment.sizeBytes;
+    const tooMuch = start.retentionBytes > 0 && bytes >= start.retentionBytes;
+    const tooOld = start.retentionMs > 0 && (now.agesMs[at] ?? 0) > start.retentionMs;
+    if (!tooMuch && !tooOld) break;
+    next = { ...start, index, offset: segment.end.offset };
+  }
+  const isNew = next !== undefined && (next.index > start.index || next.offset > start.offset);
+  return isNew ? next : undefined;
+}
+
+/** The maximum number of segments that one pass deletes. */
+export function dropCountMax(segments: number): number {
+  return Math.max(1, Math.floor(segments * limits.retentionShareMax));
+}

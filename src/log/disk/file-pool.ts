@@ -1,0 +1,131 @@
+import * as limits from "../limits.ts";
+import type { Disk, DiskFile } from "./disk.ts";
+
+interface Slot {
+  readonly path: string;
+  readonly file: Promise<DiskFile>;
+  users: number;
+}
+
+/**
+ * Files open for reading. The least recently used ones are closed first, so that a log with
+ * thousands of segments does not exhaust the file descriptors. A file in use is never closed.
+ */
+export class FilePool {
+  readonly #disk: Disk;
+  readonly #openMax: number;
+  /** Ordered by last use. */
+  readonly #slots = new Map<string, Slot>();
+  /** Files that were dropped while they had users. */
+  readonly #leaving = new Set<Slot>();
+  /** Called when the last user of such a file is gone. */
+  #onLeft: (() => void)[] = [];
+  /** The last file whose space is freed. They are freed one after another. */
+  #freed: Promise<void> = Promise.resolve();
+  #isClosed = false;
+
+  constructor(disk: Disk, openMax: number) {
+    this.#disk = disk;
+    this.#openMax = openMax;
+    disk.idleFileClosers?.add(this.#closeIdle);
+  }
+
+  async use<T>(path: string, work: (file: DiskFile) => Promise<T>): Promise<T> {
+    const slot = this.#slots.get(path) ?? {
+      path,
+      file: this.#disk.open(path, "read"),
+      users: 0,
+    };
+    this.#slots.delete(path);
+    this.#slots.set(path, slot);
+    slot.users++;
+    try {
+      return await work(await slot.file);
+    } catch (error) {
+      if (this.#slots.get(path) === slot) this.#drop(slot);
+      throw error;
+    } finally {
+      slot.users--;
+      if (slot.users === 0 && this.#leaving.has(slot)) await this.#left(slot);
+      await this.#evict();
+    }
+  }
+
+  /** Drops a file that was removed or replaced. Current readers finish on the old file. */
+  async forget(path: string): Promise<void> {
+    const slot = this.#slots.get(path);
+    if (slot === undefined) return;
+    this.#drop(slot);
+    if (slot.users === 0) await this.#left(slot);
+  }
+
+  /**
+   * Runs `remove`, which durably deletes or replaces a large file and forgets it here. Its space is
+   * then freed in small steps, in the background. Otherwise fsyncs of all other files would wait: on
+   * ext4 100 ms for 128 MiB.
+   */
+  async removing(path: string, remove: () => Promise<void>): Promise<void> {
+    const file = await this.#disk.open(path, "write").catch(() => undefined);
+    try {
+      await remove();
+    } catch (error) {
+      await file?.close();
+      throw error;
+    }
+    if (file === undefined) return;
+    this.#freed = this.#freed
+      .then(() => this.#free(path, file))
+      // Closing the file frees the rest.
+      .catch(() => undefined)
+      .then(() => file.close())
+      .catch(() => undefined);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#disk.idleFileClosers?.delete(this.#closeIdle);
+    for (const path of [...this.#slots.keys()]) await this.forget(path);
+    await this.#freed;
+  }
+
+  async #free(path: string, file: DiskFile): Promise<void> {
+    while ([...this.#leaving].some((slot) => slot.path === path)) {
+      await new Promise<void>((resolve) => this.#onLeft.push(resolve));
+    }
+    if ((await file.hasName?.()) !== false) return;
+    let bytes = (await file.size()) - limits.freedStepBytes;
+    for (; bytes > 0 && !this.#isClosed; bytes -= limits.freedStepBytes) await file.truncate(bytes);
+  }
+
+  #drop(slot: Slot): void {
+    this.#slots.delete(slot.path);
+    this.#leaving.add(slot);
+  }
+
+  async #left(slot: Slot): Promise<void> {
+    await closeQuietly(slot);
+    this.#leaving.delete(slot);
+    for (const resolve of this.#onLeft.splice(0)) resolve();
+  }
+
+  readonly #closeIdle = (): boolean => {
+    for (const [path, slot] of this.#slots) {
+      if (slot.users > 0) continue;
+      void this.forget(path);
+      return true;
+    }
+    return false;
+  };
+
+  async #evict(): Promise<void> {
+    for (const [path, slot] of this.#slots) {
+      if (this.#slots.size <= this.#openMax) return;
+      if (slot.users === 0) await this.forget(path);
+    }
+  }
+}
+
+/** Closing a file that was only read cannot lose data, so errors are ignored. */
+async function closeQuietly(slot: Slot): Promise<void> {
+  await slot.file.then((file) => file.close()).catch(() => undefined);
+}

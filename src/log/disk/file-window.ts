@@ -1,0 +1,121 @@
+import * as limits from "../limits.ts";
+import { isUnreadable } from "./disk-errors.ts";
+import type { DiskFile } from "./disk.ts";
+
+/**
+ * A moving window over a file. Loaded bytes are read synchronously. Unreadable pages appear as
+ * zeros.
+ */
+export class FileWindow {
+  readonly #file: DiskFile;
+  readonly #sizeBytes: number;
+  readonly #chunkBytes: number;
+  #bytes: Buffer = Buffer.alloc(0);
+  #start = 0;
+  #lastHole: Hole | undefined;
+
+  /** Covers the first `sizeBytes` of the file, independent of its length. */
+  constructor(file: DiskFile, sizeBytes: number, chunkBytes: number = limits.scanChunkBytes) {
+    this.#file = file;
+    this.#sizeBytes = sizeBytes;
+    this.#chunkBytes = chunkBytes;
+  }
+
+  get bytes(): Buffer {
+    return this.#bytes;
+  }
+
+  /** The last unreadable range. */
+  get lastHole(): Hole | undefined {
+    return this.#lastHole;
+  }
+
+  /**
+   * The index of a file position in `bytes`. Valid only if `has` or `load` returned true for it.
+   */
+  at(position: number): number {
+    return position - this.#start;
+  }
+
+  has(position: number, length: number): boolean {
+    return position >= this.#start && position + length <= this.#start + this.#bytes.length;
+  }
+
+  /** The file position after the last loaded byte. */
+  get end(): number {
+    return this.#start + this.#bytes.length;
+  }
+
+  /** Loads at least `length` bytes from `position`. Returns false if the file is too short. */
+  async load(position: number, length: number): Promise<boolean> {
+    if (this.has(position, length)) return true;
+    const wanted = Math.min(Math.max(length, this.#chunkBytes), this.#sizeBytes - position);
+    if (wanted < length) return false;
+    const bytes = Buffer.allocUnsafeSlow(wanted);
+    let read: number;
+    try {
+      read = await this.#file.read(bytes, position);
+    } catch (error) {
+      read = await this.#readAround(error, bytes, position);
+    }
+    this.#bytes = bytes.subarray(0, read);
+    this.#start = position;
+    return read >= length;
+  }
+
+  async #readAround(error: unknown, bytes: Uint8Array, position: number): Promise<number> {
+    const { length, holes } = await readAround(error, this.#file, bytes, position);
+    for (const hole of holes) {
+      if (hole.endPosition > (this.#lastHole?.endPosition ?? 0)) this.#lastHole = hole;
+    }
+    return length;
+  }
+}
+
+/** An unreadable range of a file. */
+export interface Hole {
+  readonly position: number;
+  readonly endPosition: number;
+  /** The error of the operating system. */
+  readonly error: unknown;
+}
+
+interface ReadAround {
+  /** Smaller than requested only at the end of the file. */
+  readonly length: number;
+  /** Unreadable ranges, filled with zeros. */
+  readonly holes: readonly Hole[];
+}
+
+/**
+ * Call this after `DiskFile.read` failed with `error`. Reads page by page and skips unreadable
+ * pages (`EIO`), so that a bad sector affects only its own content. Each page is tried again
+ * individually. Throws any other error.
+ */
+export async function readAround(
+  error: unknown,
+  file: DiskFile,
+  into: Uint8Array,
+  position: number,
+): Promise<ReadAround> {
+  if (!isUnreadable(error)) throw error;
+  const holes: Hole[] = [];
+  const page = limits.diskPageBytes;
+  let length = 0;
+  while (length < into.length) {
+    const at = position + length;
+    const wanted = Math.min(page - (at % page), into.length - length);
+    const bytes = into.subarray(length, length + wanted);
+    let read = wanted;
+    try {
+      read = await file.read(bytes, at);
+    } catch (again) {
+      if (!isUnreadable(again)) throw again;
+      bytes.fill(0);
+      holes.push({ position: at, endPosition: at + wanted, error: again });
+    }
+    length += read;
+    if (read < wanted) break;
+  }
+  return { length, holes };
+}

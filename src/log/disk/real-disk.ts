@@ -1,0 +1,325 @@
+import * as fs from "node:fs";
+import { dirname } from "node:path";
+import { promisify } from "node:util";
+import { assert } from "../../base/index.ts";
+import { symbolicLinkError } from "./disk-errors.ts";
+import type { Disk, DiskFile } from "./disk.ts";
+
+/**
+ * The disk of the operating system. It uses Node's callback API, which needs about a quarter less
+ * time than the promise API for write, fdatasync and read.
+ */
+const open = promisify(fs.open);
+const close = promisify(fs.close);
+const rename = promisify(fs.rename);
+const unlink = promisify(fs.unlink);
+const readdir = promisify(fs.readdir);
+const statfs = promisify(fs.statfs);
+const mkdir = promisify(fs.mkdir);
+const stat = promisify(fs.stat);
+const lstat = promisify(fs.lstat);
+const fstat = promisify(fs.fstat);
+const fchown = promisify(fs.fchown);
+const fsync = promisify(fs.fsync);
+
+// Windows has no O_NOFOLLOW. Undefined counts as 0 here.
+const { O_RDONLY, O_RDWR, O_CREAT, O_EXCL, O_TRUNC, O_NOFOLLOW } = fs.constants;
+const FLAGS = {
+  read: O_RDONLY | O_NOFOLLOW,
+  write: O_RDWR | O_NOFOLLOW,
+  create: O_RDWR | O_CREAT | O_EXCL | O_NOFOLLOW,
+  replace: O_RDWR | O_CREAT | O_TRUNC | O_NOFOLLOW,
+} as const;
+/** The errors of `O_NOFOLLOW` for a link on Linux and macOS, FreeBSD, and NetBSD. */
+const LINK_ERRORS: readonly unknown[] = ["ELOOP", "EMLINK", "EFTYPE"];
+// Records are readable by the owner and the group only.
+const FILE_MODE = 0o640;
+const DIRECTORY_MODE = 0o750;
+
+/**
+ * Throws `CONFIGURATION` for a symbolic link in place of a file, and otherwise the errors of the
+ * operating system.
+ */
+export const realDisk: Disk = {
+  async open(path, mode) {
+    return new RealFile(path, await openFile(path, mode), mode !== "read");
+  },
+  list: (directory) => readdir(directory),
+  makeDirectory,
+  rename: (from, to) => rename(from, to),
+  unlink: (path) => unlink(path),
+  async syncDirectory(directory) {
+    await syncDirectory(directory);
+  },
+  async free(directory) {
+    return freeBytesOf(await statfs(directory));
+  },
+};
+
+/**
+ * The disk for commands on the directory of a stopped server. If root runs such a command, new
+ * files get the owner of their directory; otherwise a server with its own user could not open them.
+ */
+export const ownersDisk: Disk = {
+  ...realDisk,
+  async open(path, mode) {
+    const descriptor = await openFile(path, mode);
+    const isNew = mode === "create" || mode === "replace";
+    if (isNew && process.geteuid?.() === 0) await giveToOwner(descriptor, dirname(path));
+    return new RealFile(path, descriptor, mode !== "read");
+  },
+};
+
+async function openFile(path: string, mode: keyof typeof FLAGS): Promise<number> {
+  try {
+    return await open(path, FLAGS[mode], FILE_MODE);
+  } catch (error) {
+    const mayBeLink = LINK_ERRORS.includes((error as NodeJS.ErrnoException).code);
+    if (mayBeLink && (await lstat(path)).isSymbolicLink()) throw symbolicLinkError(path);
+    throw error;
+  }
+}
+
+/**
+ * Changes the owner. Errors are ignored, because root may not be allowed to do this, as on NFS with
+ * `root_squash`.
+ */
+async function giveToOwner(descriptor: number, directory: string): Promise<void> {
+  const { uid, gid } = await stat(directory);
+  // A file with a second name may belong to root; the owner of the directory could have linked it
+  // there.
+  if ((await fstat(descriptor)).nlink > 1) return;
+  await fchown(descriptor, uid, gid).catch(() => undefined);
+}
+
+/** Creates parents step by step, because Node's `recursive` option never returns below `/proc`. */
+async function makeDirectory(directory: string): Promise<void> {
+  try {
+    await mkdir(directory, DIRECTORY_MODE);
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    if (code === "EEXIST" && (await stat(directory)).isDirectory()) return;
+    if (code !== "ENOENT" || dirname(directory) === directory) throw error;
+    await makeDirectory(dirname(directory));
+    await mkdir(directory, DIRECTORY_MODE);
+  }
+}
+
+class RealFile implements DiskFile {
+  readonly #path: string;
+  readonly #descriptor: number;
+  readonly #isWritable: boolean;
+  /**
+   * The number of running system calls. The file is closed after them, because its descriptor may
+   * be reused.
+   */
+  #callsUnderWay = 0;
+  #closed: Promise<void> | undefined;
+  #idle: (() => void) | undefined;
+
+  constructor(path: string, descriptor: number, isWritable: boolean) {
+    this.#path = path;
+    this.#descriptor = descriptor;
+    this.#isWritable = isWritable;
+  }
+
+  /** Repeats short reads until the end of the file. */
+  read(into: Uint8Array, position: number): Promise<number> {
+    return this.#call((resolve, reject) => {
+      let done = 0;
+      const next = (): void => {
+        const left = into.length - done;
+        fs.read(this.#descriptor, into, done, left, position + done, (error, count) => {
+          if (error !== null) {
+            reject(error);
+            return;
+          }
+          done += count;
+          if (count === 0 || done === into.length) resolve(done);
+          else next();
+        });
+      };
+      next();
+    });
+  }
+
+  /** Repeats short writes. On a full disk or at a size limit, the next write returns the error. */
+  write(bytes: Uint8Array, position: number): Promise<void> {
+    return this.#call((resolve, reject) => {
+      let done = 0;
+      const next = (): void => {
+        const left = bytes.length - done;
+        fs.write(this.#descriptor, bytes, done, left, position + done, (error, count) => {
+          if (error !== null) {
+            reject(error);
+            return;
+          }
+          done += count;
+          if (done === bytes.length) resolve();
+          else if (count === 0) reject(this.#noProgress());
+          else next();
+        });
+      };
+      next();
+    });
+  }
+
+  truncate(length: number): Promise<void> {
+    return this.#call((resolve, reject) => {
+      fs.ftruncate(this.#descriptor, length, settle(resolve, reject));
+    });
+  }
+
+  sync(): Promise<void> {
+    // Windows can sync only files that are open for writing; other systems would not reveal the
+    // bug.
+    assert(this.#isWritable, `${this.#path} is open for writing`);
+    return this.#call((resolve, reject) => {
+      fs.fdatasync(this.#descriptor, settle(resolve, reject));
+    });
+  }
+
+  size(): Promise<number> {
+    return this.#call((resolve, reject) => {
+      fs.fstat(this.#descriptor, (error, stats) => {
+        if (error === null) resolve(stats.size);
+        else reject(error);
+      });
+    });
+  }
+
+  hasName(): Promise<boolean> {
+    return this.#call((resolve, reject) => {
+      fs.fstat(this.#descriptor, (error, stats) => {
+        if (error === null) resolve(stats.nlink > 0);
+        else reject(error);
+      });
+    });
+  }
+
+  /** Waits for running calls. Idempotent; no other call is allowed afterwards. */
+  close(): Promise<void> {
+    this.#closed ??= this.#whenIdle().then(() => close(this.#descriptor));
+    return this.#closed;
+  }
+
+  #call<T>(
+    start: (resolve: (value: T) => void, reject: (error: Error) => void) => void,
+  ): Promise<T> {
+    assert(this.#closed === undefined, `${this.#path} is open`);
+    this.#callsUnderWay++;
+    return new Promise((resolve, reject) => {
+      start(
+        (value) => {
+          this.#ended();
+          resolve(value);
+        },
+        (error) => {
+          this.#ended();
+          reject(error);
+        },
+      );
+    });
+  }
+
+  #ended(): void {
+    this.#callsUnderWay--;
+    if (this.#callsUnderWay === 0) this.#idle?.();
+  }
+
+  async #whenIdle(): Promise<void> {
+    if (this.#callsUnderWay > 0) await new Promise<void>((resolve) => (this.#idle = resolve));
+  }
+
+  #noProgress(): Error {
+    const message = `EIO: a write of ${this.#path} made no progress`;
+    return Object.assign(new Error(message), { code: "EIO", path: this.#path });
+  }
+}
+
+function settle(
+  resolve: () => void,
+  reject: (error: Error) => void,
+): (error: Error | null) => void {
+  return (error) => {
+    if (error === null) resolve();
+    else reject(error);
+  };
+}
+
+/**
+ * The errors of `fsync` on a directory if the file system does not support it: shared folders of
+ * VirtualBox, SMB shares, some FUSE file systems. Disk errors are `EIO`.
+ */
+const CANNOT_SYNC: readonly unknown[] = ["EINVAL", "ENOTSUP", "EOPNOTSUPP", "ENOSYS"];
+
+/**
+ * Makes the names in a directory durable, after files were created, renamed or removed. Resolves
+ * with false if the file system does not support this; a power failure may then undo the latest
+ * changes. Rejects with the error of the operating system, also if the directory cannot be read.
+ */
+export async function syncDirectory(directory: string): Promise<boolean> {
+  if (isJournaledOnly()) return true;
+  const descriptor = await open(directory, "r");
+  try {
+    await fsync(descriptor);
+    return true;
+  } catch (error) {
+    return refusesToSync(error);
+  } finally {
+    await close(descriptor);
+  }
+}
+
+/** The synchronous version. */
+export function syncDirectorySync(directory: string): boolean {
+  if (isJournaledOnly()) return true;
+  const descriptor = fs.openSync(directory, "r");
+  try {
+    fs.fsyncSync(descriptor);
+    return true;
+  } catch (error) {
+    return refusesToSync(error);
+  } finally {
+    fs.closeSync(descriptor);
+  }
+}
+
+/** Windows cannot open a directory as a file. NTFS has a journal for names. */
+function isJournaledOnly(): boolean {
+  return process.platform === "win32";
+}
+
+function refusesToSync(error: unknown): false {
+  if (CANNOT_SYNC.includes((error as NodeJS.ErrnoException).code)) return false;
+  throw error;
+}
+
+/**
+ * `f_type` of all FUSE file systems on Linux, including virtiofs and the mounts of Docker Desktop.
+ */
+const FUSE_TYPE = 0x65735546;
+const FUSE_FRAGMENT_BYTES = 4096;
+
+/** The result of Node's `statfs`. Old versions do not have `frsize`. */
+interface SpaceStats {
+  readonly type: number;
+  readonly bsize: number;
+  readonly bavail: number;
+  readonly frsize?: number;
+}
+
+/**
+ * The free bytes of a file system.
+ *
+ * `bavail` counts fragments (`frsize`), while `bsize` is the preferred transfer size. On Linux they
+ * differ only on FUSE file systems: Docker Desktop reports transfers of 1 MiB and fragments of 4
+ * KiB, so that `bavail * bsize` would be 256 times too much. If Node does not return `frsize`, 4
+ * KiB are assumed for FUSE. If fragments are larger, appends are refused too early, which is the
+ * safe error.
+ */
+export function freeBytesOf(stats: SpaceStats): number {
+  const { bavail, bsize, type, frsize } = stats;
+  const blockBytes = type === FUSE_TYPE ? Math.min(bsize, FUSE_FRAGMENT_BYTES) : bsize;
+  return bavail * (frsize ?? blockBytes);
+}

@@ -1,0 +1,149 @@
+import { Deque, ENTRY_TYPE, isEmptiedBatch } from "../../base/index.ts";
+import type { Entry } from "../../base/index.ts";
+import { DEFAULT_PARTITION, DEFAULT_TOPIC_ID, offsetsOf, partsOf } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+
+interface CachedBatch {
+  /** The index of its entry. */
+  readonly index: number;
+  /** The offset of its first record, and the one after its last. */
+  readonly from: number;
+  readonly to: number;
+  readonly batch: Uint8Array;
+  readonly partition: CachedPartition;
+}
+
+interface CachedPartition extends PartitionId {
+  /** Consecutive batches, oldest first. */
+  readonly batches: Deque<CachedBatch>;
+}
+
+/**
+ * The most recent batches of all topics, kept in memory so that readers at the end of a partition
+ * need no disk reads. Limited in bytes; the oldest are removed first.
+ */
+export class TailCache {
+  readonly #bytesMax: number;
+  /** All batches in the order of their entries. */
+  readonly #all = new Deque<CachedBatch>();
+  readonly #default: CachedPartition = { ...DEFAULT_PARTITION, batches: new Deque() };
+  /** The partitions of topics that have batches here, by topic id and partition. */
+  readonly #topics = new Map<number, Map<number, CachedPartition>>();
+  #bytes = 0;
+
+  constructor(bytesMax: number) {
+    this.#bytesMax = bytesMax;
+  }
+
+  add(entry: Entry): void {
+    const { type, index, baseOffset: from, recordCount, payload } = entry;
+    if (type === ENTRY_TYPE.records) {
+      this.#add({ index, from, to: from + recordCount, batch: payload, partition: this.#default });
+    } else if (type === ENTRY_TYPE.topicRecords) {
+      for (const part of partsOf(payload)) {
+        const { batch } = part;
+        this.#add({ index, ...offsetsOf(batch), batch, partition: this.#partitionFor(part) });
+      }
+    }
+  }
+
+  /**
+   * Batches with records in `[offset, limitOffset)`, about `bytesMax` bytes but at least one;
+   * undefined if the first one is not in memory.
+   */
+  read(
+    offset: number,
+    limitOffset: number,
+    bytesMax: number,
+    id: PartitionId = DEFAULT_PARTITION,
+  ): Uint8Array[] | undefined {
+    const cached = this.#partition(id)?.batches;
+    let at = cached && find(cached, offset);
+    if (cached === undefined || at === undefined) return undefined;
+    const batches: Uint8Array[] = [];
+    let bytes = 0;
+    let next = offset;
+    for (; at < cached.length; at++) {
+      const { from, to, batch } = cached.at(at) as CachedBatch;
+      // Batches whose records are removed are not here.
+      if (from >= limitOffset || from > next) break;
+      next = to;
+      if (batches.length > 0 && bytes + batch.length > bytesMax) break;
+      batches.push(batch);
+      bytes += batch.length;
+    }
+    return batches;
+  }
+
+  /** Removes entries from an index. */
+  cut(fromIndex: number): void {
+    for (let last = this.#all.peekLast(); last !== undefined; last = this.#all.peekLast()) {
+      if (last.index < fromIndex) return;
+      this.#all.pop();
+      last.partition.batches.pop();
+      this.#removed(last);
+    }
+  }
+
+  clear(): void {
+    this.#all.clear();
+    this.#default.batches.clear();
+    this.#topics.clear();
+    this.#bytes = 0;
+  }
+
+  #add(cached: CachedBatch): void {
+    // Its records are removed, so it must not be read. A follower can receive it before the entry
+    // that removes them.
+    if (isEmptiedBatch(cached.batch)) return;
+    this.#all.push(cached);
+    cached.partition.batches.push(cached);
+    this.#bytes += cached.batch.length;
+    while (this.#bytes > this.#bytesMax) {
+      const oldest = this.#all.shift();
+      if (oldest === undefined) return;
+      oldest.partition.batches.shift();
+      this.#removed(oldest);
+    }
+  }
+
+  #removed({ batch, partition: { topicId, partition, batches } }: CachedBatch): void {
+    this.#bytes -= batch.length;
+    if (topicId === DEFAULT_TOPIC_ID || batches.length > 0) return;
+    const topic = this.#topics.get(topicId);
+    topic?.delete(partition);
+    if (topic?.size === 0) this.#topics.delete(topicId);
+  }
+
+  #partition({ topicId, partition }: PartitionId): CachedPartition | undefined {
+    if (topicId === DEFAULT_TOPIC_ID) return this.#default;
+    return this.#topics.get(topicId)?.get(partition);
+  }
+
+  #partitionFor({ topicId, partition }: PartitionId): CachedPartition {
+    let topic = this.#topics.get(topicId);
+    if (topic === undefined) {
+      topic = new Map();
+      this.#topics.set(topicId, topic);
+    }
+    let cached = topic.get(partition);
+    if (cached === undefined) {
+      cached = { topicId, partition, batches: new Deque() };
+      topic.set(partition, cached);
+    }
+    return cached;
+  }
+}
+
+/** The place of the batch with the record at `offset`. */
+function find(batches: Deque<CachedBatch>, offset: number): number | undefined {
+  let low = 0;
+  let high = batches.length;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((batches.at(middle) as CachedBatch).from <= offset) low = middle + 1;
+    else high = middle;
+  }
+  const found = batches.at(low - 1);
+  return found === undefined || offset >= found.to ? undefined : low - 1;
+}

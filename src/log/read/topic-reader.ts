@@ -1,0 +1,515 @@
+import {
+  ENTRY_TYPE,
+  isEmptiedBatch,
+  offsetOutOfRange,
+  ProglogError,
+  unknownTopic,
+} from "../../base/index.ts";
+import { FileWindow } from "../disk/file-window.ts";
+import {
+  BAD_FRAME,
+  claimedFrameBytes,
+  ENTRY_HEADER_BYTES,
+  frameAppendedAt,
+  frameIsIntact,
+  frameType,
+  readEntry,
+} from "../format/entry.ts";
+import {
+  formerPartBytes,
+  offsetsOf,
+  PART_HEAD_BYTES,
+  partsOf,
+  readPartHead,
+} from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import type { PartRow } from "../segment/parts-index.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { withoutErased } from "../topics/erasures.ts";
+import type { Partition, TopicRow } from "../topics/topic-table.ts";
+import { readTwice } from "./reader.ts";
+import type { ReadBatchesOptions } from "./reader.ts";
+import type { TailCache } from "./tail-cache.ts";
+
+/** Rows of the index that are read and followed at once. */
+const ROWS_MAX = 128;
+/** Rows that are closer than this are read together. */
+const GAP_BYTES_MAX = 64 * 1024;
+/** A longer run is divided, so that one part is verified while the next one is read. */
+const RUN_BYTES_MAX = 256 * 1024;
+/** Runs of rows that are read concurrently. */
+const RUNS_MAX = 8;
+
+export interface FoundBatch {
+  readonly from: number;
+  readonly to: number;
+  readonly appendedAt: number;
+  readonly batch: Uint8Array;
+  /** Its size when it was appended. */
+  readonly formerBytes: number;
+}
+
+interface TopicReadOptions extends ReadBatchesOptions {
+  /** Gets the sizes of reads from the disk, which include batches of other partitions. */
+  readonly onRead?: ((bytes: number) => void) | undefined;
+}
+
+/**
+ * Finds the batches of a partition among those of all topics. The state before each segment shows
+ * which segment has an offset, and the segment's index shows where.
+ *
+ * Neither is verified as a whole, so only consecutive batches count. If the first one is not found
+ * this way, a slower search finds out why.
+ */
+export class TopicReader {
+  readonly #segments: SegmentList;
+
+  constructor(segments: SegmentList) {
+    this.#segments = segments;
+  }
+
+  /**
+   * Whole batches from the one with `offset` on: about `maxBytes`, but at least one. Throws
+   * `DATA_LOSS` if the batch is damaged, and `OFFSET_OUT_OF_RANGE` if it was before the first
+   * segment.
+   */
+  async read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
+    if (offset >= options.limitOffset) return [];
+    const found = new Found(offset, options);
+    let segment = await this.segmentWith(id, offset);
+    while (segment !== undefined && !found.isFull) {
+      const before = found.next;
+      await this.#readSegment(segment, id, found);
+      if (found.hasGap) break;
+      // The next segment usually continues the partition, unless it is rarely written to.
+      const other =
+        found.next > before
+          ? this.#segments.after(segment)
+          : await this.segmentWith(id, found.next);
+      segment = (other?.firstIndex ?? 0) > segment.firstIndex ? other : undefined;
+    }
+    return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
+  }
+
+  async #readSegment(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+    await segment.reading(() => readSegment(segment, id, found));
+    this.#segments.markIndexesUsed(segment);
+  }
+
+  /**
+   * The segment with the record at `offset`: the last one before which the partition ended at or
+   * below it.
+   */
+  async segmentWith(id: PartitionId, offset: number): Promise<Segment | undefined> {
+    return lastThat(this.#segments.all, id, async (segment) =>
+      endsBy(await segment.rowBefore(id), offset),
+    );
+  }
+
+  /** Reads a batch that was not found where it should be. Uses only verified data. */
+  async #search(
+    id: PartitionId,
+    offset: number,
+    options: ReadBatchesOptions,
+  ): Promise<FoundBatch[]> {
+    const all = [...this.#segments.all];
+    const removed = (await (all[0] as Segment).topicsBefore())?.find(id)?.nextOffset ?? 0;
+    if (offset < removed) throw offsetOutOfRange(offset, { lowestOffset: removed });
+    const start = await lastThat(all, id, async (segment) =>
+      endsBy((await segment.topicsBefore())?.find(id), offset),
+    );
+    let end = options.limitOffset;
+    let removedTo: number | undefined;
+    for (const segment of all.slice(all.indexOf(start))) {
+      const found = new Found(offset, options);
+      await this.#readSegment(segment, id, found);
+      if (found.hasGap || segment === start)
+        await segment.reading(() => scanWhole(segment, id, found));
+      if (found.batches.length > 0) return found.batches;
+      removedTo = found.removedTo ?? removedTo;
+      if (found.gapEnd === undefined) continue;
+      end = found.gapEnd;
+      if (removedTo !== undefined) removedTo = end;
+      break;
+    }
+    if (removedTo !== undefined) throw offsetOutOfRange(offset, { lowestOffset: removedTo });
+    throw lost(offset, end);
+  }
+}
+
+/**
+ * Whether a partition ended at or below `offset` before a segment. A topic that is missing there was
+ * deleted later, but readers may not know it yet.
+ */
+function endsBy(before: TopicRow | undefined, offset: number): boolean {
+  return before !== undefined && before.nextOffset <= offset;
+}
+
+/** The last segment for which `holds` is true, if it is true for all since the topic's creation. */
+async function lastThat(
+  segments: readonly Segment[],
+  { topicId }: PartitionId,
+  holds: (segment: Segment) => Promise<boolean>,
+): Promise<Segment> {
+  const all = [...segments];
+  // The topic was created in this segment, or in one that was deleted.
+  let low = Math.max(
+    0,
+    all.findLastIndex(({ firstIndex }) => firstIndex <= topicId),
+  );
+  let high = all.length - 1;
+  while (low < high) {
+    const middle = (low + high + 1) >>> 1;
+    if (await holds(all[middle] as Segment)) low = middle;
+    else high = middle - 1;
+  }
+  return all[low] as Segment;
+}
+
+/** Collects consecutive batches. */
+class Found {
+  readonly batches: FoundBatch[] = [];
+  readonly onRead: TopicReadOptions["onRead"];
+  readonly #maxBytes: number;
+  readonly #limitOffset: number;
+  #bytes = 0;
+  #next: number;
+  #isFull = false;
+  #hasGap = false;
+  #gapEnd: number | undefined;
+  #removedTo: number | undefined;
+
+  constructor(offset: number, { maxBytes, limitOffset, onRead }: TopicReadOptions) {
+    this.onRead = onRead;
+    this.#maxBytes = maxBytes;
+    this.#limitOffset = limitOffset;
+    this.#next = offset;
+  }
+
+  /** The offset of the next record to find. */
+  get next(): number {
+    return this.#next;
+  }
+
+  get roomBytes(): number {
+    return this.#maxBytes - this.#bytes;
+  }
+
+  /** The offset at which the room ends, if further records are as large as those that were found. */
+  get expectedEnd(): number {
+    const [first] = this.batches;
+    if (first === undefined) return this.#next;
+    return this.#next + (this.roomBytes * (this.#next - first.from)) / this.#bytes;
+  }
+
+  /** Whether no more batches are wanted. */
+  get isFull(): boolean {
+    return this.#isFull;
+  }
+
+  /** Whether damaged data was seen, or a batch is missing. */
+  get hasGap(): boolean {
+    return this.#hasGap;
+  }
+
+  /** The first offset after the missing ones, if a later batch was seen. */
+  get gapEnd(): number | undefined {
+    return this.#gapEnd;
+  }
+
+  /** The offset after the wanted records, if they are removed. */
+  get removedTo(): number | undefined {
+    return this.#removedTo;
+  }
+
+  /** Returns false if no batch after this one is wanted. */
+  take(batch: FoundBatch): boolean {
+    if (this.#isFull || this.#gapEnd !== undefined) return false;
+    if (batch.to <= this.#next) return true;
+    // A follower can get it before the entry that removes its records.
+    if (isEmptiedBatch(batch.batch)) {
+      this.#removedTo = batch.to;
+      return true;
+    }
+    if (batch.from > this.#next) {
+      this.#hasGap = true;
+      this.#gapEnd = batch.from;
+      return false;
+    }
+    const { length } = batch.batch;
+    const isTooMuch = this.batches.length > 0 && this.#bytes + length > this.#maxBytes;
+    if (isTooMuch || batch.from >= this.#limitOffset) {
+      this.#isFull = true;
+      return false;
+    }
+    this.batches.push(batch);
+    this.#bytes += length;
+    this.#next = batch.to;
+    this.#isFull = this.#next >= this.#limitOffset || this.#bytes >= this.#maxBytes;
+    return !this.#isFull;
+  }
+
+  noteDamage(): void {
+    this.#hasGap = true;
+  }
+
+  /** Forgets what was missing, to look for it again. */
+  retry(): void {
+    this.#hasGap = false;
+    this.#gapEnd = undefined;
+  }
+}
+
+/** Adds the batches of a segment that its index leads to. */
+async function readSegment(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+  for (;;) {
+    const before = found.next;
+    const rows = await segment.partRows(id, before, ROWS_MAX);
+    for (let at = 0; at < rows.length;) {
+      const runs = runsOf(wantedOf(rows.slice(at), found)).slice(0, RUNS_MAX);
+      const reads = runs.map((run) => readRun(segment, run, id, found));
+      for (const { batches, isDamaged } of await Promise.all(reads)) {
+        for (const batch of batches) if (!found.take(batch)) return;
+        if (!isDamaged) continue;
+        found.noteDamage();
+        return;
+      }
+      for (const run of runs) at += run.length;
+    }
+    if (rows.length < ROWS_MAX || found.next === before) return;
+  }
+}
+
+/**
+ * The first rows, as far as their batches probably fit; at least one. The index has no sizes. But
+ * the batches before a row are at most as large as its distance, and usually as large as those before.
+ */
+function wantedOf(rows: readonly PartRow[], { roomBytes, expectedEnd }: Found): readonly PartRow[] {
+  const end = (rows[0] as PartRow).position + roomBytes;
+  const count = rows.findIndex(({ position, offset }) => position >= end && offset >= expectedEnd);
+  return count < 0 ? rows : rows.slice(0, Math.max(1, count));
+}
+
+/**
+ * Adds the batches of a segment by reading its frames in order. The first time, it reads all of them
+ * and notes the damage, so that it is repaired.
+ */
+async function scanWhole(segment: Segment, id: PartitionId, found: Found): Promise<void> {
+  found.retry();
+  const { life } = segment;
+  const isKnown = segment.damage.length > 0;
+  const { damage } = await segment.scan({
+    onEntry: ({ type, appendedAt, payload }) => {
+      if (type !== ENTRY_TYPE.topicRecords) return false;
+      const isDone = !batchesIn(payload, id, appendedAt).every((batch) => found.take(batch));
+      return isDone && isKnown;
+    },
+  });
+  if (!isKnown && damage.length > 0 && life === segment.life) segment.noteDamage(damage);
+}
+
+function batchesIn(payload: Uint8Array, id: PartitionId, appendedAt: number): FoundBatch[] {
+  return partsOf(payload)
+    .filter(({ topicId, partition }) => topicId === id.topicId && partition === id.partition)
+    .map((part) => {
+      const { from, to } = offsetsOf(part.batch);
+      return { from, to, appendedAt, batch: part.batch, formerBytes: formerPartBytes(part) };
+    });
+}
+
+/** Rows that are read together. */
+function runsOf(rows: readonly PartRow[]): PartRow[][] {
+  const runs: PartRow[][] = [];
+  let run: PartRow[] = [];
+  for (const row of rows) {
+    const start = run[0]?.position ?? row.position;
+    const gap = row.position - (run.at(-1)?.position ?? row.position);
+    if (gap > GAP_BYTES_MAX || row.position - start > RUN_BYTES_MAX) {
+      runs.push(run);
+      run = [];
+    }
+    run.push(row);
+  }
+  if (run.length > 0) runs.push(run);
+  return runs;
+}
+
+const HEAD_BYTES = ENTRY_HEADER_BYTES + PART_HEAD_BYTES;
+
+/**
+ * Whether a frame claims to have no batch of this partition. It is then not read as a whole, because
+ * it can be a thousand times as large as the wanted one. If the claim is wrong, a batch is missing.
+ */
+function isForOthers(bytes: Uint8Array, at: number, total: number, id: PartitionId): boolean {
+  if (frameType(bytes, at) !== ENTRY_TYPE.topicRecords) return true;
+  const { topicId, partition, batchBytes } = readPartHead(bytes, at + ENTRY_HEADER_BYTES);
+  const isOnly = total === HEAD_BYTES + batchBytes;
+  return isOnly && (topicId !== id.topicId || partition !== id.partition);
+}
+
+interface RunRead {
+  readonly batches: readonly FoundBatch[];
+  /** Whether there are more batches behind a damaged frame. */
+  readonly isDamaged: boolean;
+}
+
+/** The batches of a partition that belong to these rows, up to the first damaged frame. */
+function readRun(
+  segment: Segment,
+  run: readonly PartRow[],
+  id: PartitionId,
+  { onRead }: Found,
+): Promise<RunRead> {
+  const first = (run[0] as PartRow).position;
+  const last = (run.at(-1) as PartRow).position;
+  const chunkBytes = 2 * limits.indexIntervalBytes;
+  onRead?.(last - first + chunkBytes);
+  return segment.withFile(async (file) => {
+    const { sizeBytes } = segment;
+    const window = new FileWindow(file, sizeBytes, chunkBytes);
+    await window.load(first, Math.max(0, Math.min(last + chunkBytes, sizeBytes) - first));
+    const batches: FoundBatch[] = [];
+    for (const [i, row] of run.entries()) {
+      const rowEnd = row.position + limits.indexIntervalBytes;
+      const end = Math.min(rowEnd, run[i + 1]?.position ?? sizeBytes, sizeBytes);
+      for (let position = row.position; position < end;) {
+        const total = (await window.load(position, 4))
+          ? claimedFrameBytes(window.bytes, window.at(position))
+          : BAD_FRAME;
+        const hasHead = total !== BAD_FRAME && (await window.load(position, HEAD_BYTES));
+        if (hasHead && isForOthers(window.bytes, window.at(position), total, id)) {
+          position += total;
+          continue;
+        }
+        const isWhole = total !== BAD_FRAME && (await window.load(position, total));
+        const at = window.at(position);
+        if (!isWhole || !frameIsIntact(window.bytes, at, total))
+          return { batches, isDamaged: true };
+        position += total;
+        if (frameType(window.bytes, at) !== ENTRY_TYPE.topicRecords) continue;
+        const { payload } = readEntry(window.bytes, at, total);
+        batches.push(...batchesIn(payload, id, frameAppendedAt(window.bytes, at)));
+      }
+    }
+    return { batches, isDamaged: false };
+  });
+}
+
+function lost(offset: number, end: number): ProglogError {
+  return new ProglogError(
+    "DATA_LOSS",
+    `the records at offsets ${offset} to ${end - 1} are damaged on this server's disk`,
+    { details: { from_offset: String(offset), to_offset: String(end) } },
+  );
+}
+
+/** The records of one partition. `Log` has the same methods for `default`. */
+export interface PartitionReads {
+  /** The first readable offset. */
+  readonly lowestOffset: number;
+  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined;
+  readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]>;
+  offsetAtTime(timestampMs: number): Promise<number | undefined>;
+}
+
+/** The committed records of a partition of a topic. Throws `UNKNOWN_LOG` after its deletion. */
+export class CommittedPartition implements PartitionReads, PartitionId {
+  readonly topicId: number;
+  readonly partition: number;
+  readonly #name: string;
+  readonly #topics: CommittedTopics;
+  readonly #tail: TailCache;
+  readonly #reader: TopicReader;
+
+  constructor(
+    { topicId, partition, topic }: Partition,
+    topics: CommittedTopics,
+    tail: TailCache,
+    reader: TopicReader,
+  ) {
+    this.topicId = topicId;
+    this.partition = partition;
+    this.#name = topic.name;
+    this.#topics = topics;
+    this.#tail = tail;
+    this.#reader = reader;
+  }
+
+  /** Whether the topic still exists. */
+  get exists(): boolean {
+    return this.#topics.table.partition(this) !== undefined;
+  }
+
+  get lowestOffset(): number {
+    return this.#topics.lowestOffsetOf(this.#state);
+  }
+
+  /** One past the highest committed offset. */
+  get highWatermark(): number {
+    return this.#state.nextOffset;
+  }
+
+  readCached(
+    offset: number,
+    { maxBytes, limitOffset }: ReadBatchesOptions,
+  ): Uint8Array[] | undefined {
+    // A partition that is not committed yet has no removed records.
+    if (offset < (this.#topics.table.partition(this)?.lowestOffset ?? 0)) return undefined;
+    return this.#tail.read(offset, limitOffset, maxBytes, this);
+  }
+
+  async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
+    if (offset >= options.limitOffset) return [];
+    const cached = this.readCached(offset, options);
+    if (cached !== undefined) return cached;
+    const batches = (await this.#read(offset, options)).map(({ batch }) => batch);
+    return withoutErased(this, batches, this.#topics.table.erasures);
+  }
+
+  /**
+   * The first offset of the first batch appended at or after a time. Batches are in the order of
+   * time, so a binary search over the offsets finds it.
+   */
+  async offsetAtTime(timestampMs: number): Promise<number | undefined> {
+    const limitOffset = this.highWatermark;
+    let low = this.lowestOffset;
+    let high = limitOffset;
+    while (low < high) {
+      const middle = Math.floor((low + high) / 2);
+      const [found] = await this.#read(middle, { maxBytes: 1, limitOffset });
+      if (found === undefined) break;
+      if (found.appendedAt < timestampMs) low = found.to;
+      else high = Math.max(low, Math.min(found.from, middle));
+    }
+    return low < limitOffset ? Math.max(low, this.lowestOffset) : undefined;
+  }
+
+  /** Calls back after each commit that changes the partition, and when it is deleted. */
+  onCommit(listener: () => void): () => void {
+    return this.#topics.watch(this, listener);
+  }
+
+  #read(offset: number, options: ReadBatchesOptions): Promise<FoundBatch[]> {
+    return readTwice(
+      offset,
+      () => this.lowestOffset,
+      () => this.#reader.read(this, offset, options),
+    );
+  }
+
+  get #state(): Partition {
+    const state = this.#topics.table.partition(this);
+    if (state === undefined) throw unknownTopic(this.#name);
+    return state;
+  }
+}
+
+/** Throws `OFFSET_OUT_OF_RANGE` unless the offset can be read, or is the next one. */
+export function checkWithin(offset: number, partition: CommittedPartition): void {
+  const { lowestOffset, highWatermark } = partition;
+  if (offset >= lowestOffset && offset <= highWatermark) return;
+  throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
+}

@@ -1,0 +1,129 @@
+import type { Disk, DiskFile } from "../disk/disk.ts";
+import { FENCE_BYTES, writeFence } from "../format/entry.ts";
+import * as limits from "../limits.ts";
+import { Indexes } from "./indexes.ts";
+import { scanSegment } from "./scan.ts";
+import type { Cursor, ScanResult } from "./scan.ts";
+import { unlinkIfThere } from "./segment-files.ts";
+import type { NewFile, Segment } from "./segment.ts";
+
+export interface CheckedFile extends NewFile {
+  readonly result: ScanResult;
+}
+
+/** Waits between parts of a long work, `bytes` after the last call. Rejects to end the work. */
+export type Pause = (bytes: number) => Promise<void>;
+
+const atOnce: Pause = () => Promise.resolve();
+
+/**
+ * A second file for a segment. It replaces the first one only after it was written, fsynced and
+ * verified, so the segment is whole after a crash at any point. If a write or an fsync fails before
+ * that, the file is of no use, and the log is unchanged.
+ */
+export class Replacement {
+  readonly #disk: Disk;
+  readonly #segment: Segment;
+  readonly #path: string;
+  readonly #file: DiskFile;
+  #isOpen = true;
+  #writtenBytes = 0;
+  #unsyncedBytes = 0;
+
+  private constructor(disk: Disk, segment: Segment, path: string, file: DiskFile) {
+    this.#disk = disk;
+    this.#segment = segment;
+    this.#path = path;
+    this.#file = file;
+  }
+
+  /** `purpose` separates the files of different works on one segment. */
+  static async open(disk: Disk, segment: Segment, purpose: string): Promise<Replacement> {
+    const path = `${segment.path("log")}.${purpose}.tmp`;
+    return new Replacement(disk, segment, path, await disk.open(path, "replace"));
+  }
+
+  get writtenBytes(): number {
+    return this.#writtenBytes;
+  }
+
+  /** Appends bytes. Fsyncs them in small parts, so that the log's own fsyncs never wait for long. */
+  async write(bytes: Uint8Array): Promise<void> {
+    await this.#file.write(bytes, this.#writtenBytes);
+    this.#writtenBytes += bytes.length;
+    this.#unsyncedBytes += bytes.length;
+    if (this.#unsyncedBytes < limits.replacementSyncBytes) return;
+    this.#unsyncedBytes = 0;
+    await this.#file.sync();
+  }
+
+  /** Appends fences that confirm everything before the cursor as durable. */
+  async writeFences(cursor: Cursor, count: number = 1): Promise<void> {
+    const { index, term, offset: nextOffset, appendedAt } = cursor;
+    const fence = { index: index - 1, term, nextOffset, appendedAt, unsynced: 0, commitIndex: 0 };
+    const bytes = new Uint8Array(FENCE_BYTES);
+    writeFence(bytes, 0, fence, this.#segment.head.salt);
+    for (let i = 0; i < count; i++) await this.write(bytes);
+  }
+
+  /**
+   * Makes the file durable, and reads it as at a start. Undefined if it is damaged or does not end
+   * at `end`.
+   */
+  async check(end: Cursor, pause: Pause = atOnce): Promise<CheckedFile | undefined> {
+    await this.#file.sync();
+    const { head, start } = this.#segment;
+    const sizeBytes = this.#writtenBytes;
+    const indexes = new Indexes(head.previousTerm);
+    const file = await this.#disk.open(this.#path, "read");
+    try {
+      let result: ScanResult | undefined;
+      while (result?.isDone !== true) {
+        const position = result?.endPosition ?? 0;
+        result = await scanSegment({
+          file,
+          sizeBytes,
+          salt: head.salt,
+          position,
+          cursor: result?.cursor ?? start,
+          bytesMax: limits.replacementStepBytes,
+          chunkBytes: limits.replacementStepBytes,
+          onEntry: (entry, at) => {
+            indexes.note(entry, at);
+            return undefined;
+          },
+        });
+        if (result.damage.length > 0) return undefined;
+        await pause(result.endPosition - position);
+      }
+      const { cursor } = result;
+      const isWhole =
+        result.tornBytes === 0 &&
+        cursor.index === end.index &&
+        cursor.offset === end.offset &&
+        cursor.term === end.term;
+      return isWhole ? { sizeBytes, indexes, result } : undefined;
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** Renames the file to that of the segment. See `Segment.replaceFile`. */
+  async putInPlace(): Promise<void> {
+    await this.#close();
+    await this.#segment.removeIndexes();
+    await this.#disk.rename(this.#path, this.#segment.path("log"));
+  }
+
+  /** Deletes the file, unless it has replaced the segment's. */
+  async drop(): Promise<void> {
+    await this.#close();
+    await unlinkIfThere(this.#disk, this.#path);
+  }
+
+  async #close(): Promise<void> {
+    if (!this.#isOpen) return;
+    this.#isOpen = false;
+    await this.#file.close();
+  }
+}

@@ -1,0 +1,190 @@
+import { BATCH_OVERHEAD_BYTES, Deque, ENTRY_TYPE, isEmptiedBatch } from "../../base/index.ts";
+import type { Entry } from "../../base/index.ts";
+import {
+  decodeRemovals,
+  decodeTopicChange,
+  offsetsOf,
+  PART_HEAD_BYTES,
+  partsOf,
+  readPartHead,
+} from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import { TopicTable } from "./topic-table.ts";
+import type { Partition } from "./topic-table.ts";
+
+const ABOUT_TOPICS: ReadonlySet<number> = new Set([
+  ENTRY_TYPE.topicRecords,
+  ENTRY_TYPE.topic,
+  ENTRY_TYPE.removal,
+]);
+
+/** Whether an entry needs feature level 1. */
+export function isAboutTopics({ type }: Entry): boolean {
+  return ABOUT_TOPICS.has(type);
+}
+
+/** Whether an entry changes `TopicTable`. A log start removes old erasures. */
+export function changesTopicTable(entry: Entry): boolean {
+  return isAboutTopics(entry) || entry.type === ENTRY_TYPE.logStart;
+}
+
+/**
+ * The topics as readers see them: after the last committed entry. Later entries wait here until they
+ * are committed or truncated.
+ */
+export class CommittedTopics {
+  readonly table: TopicTable = new TopicTable();
+  readonly #pending = new Deque<Entry>();
+  readonly #watchers = new Map<number, Map<number, Set<() => void>>>();
+  /** Watchers of partitions that have changed since the last `tell`. */
+  readonly #changed = new Set<() => void>();
+  /** The end of the last batch without records, by partition, until the removal is committed. */
+  readonly #emptied = new Map<string, number>();
+  readonly #onErased: () => void;
+  /** The last index that the table includes. */
+  #index = 0;
+  #removals = 0;
+  #erasures = 0;
+
+  /** `onErased` is called when records are erased, whose batches may be in a cache. */
+  constructor(onErased: () => void = () => undefined) {
+    this.#onErased = onErased;
+  }
+
+  get index(): number {
+    return this.#index;
+  }
+
+  /**
+   * The first offset of a partition that can be read. Other replicas may have removed records from
+   * their disks, and this one gets the entries without them before it gets their removal.
+   */
+  lowestOffsetOf(partition: Partition): number {
+    const { lowestOffset } = partition;
+    if (this.#emptied.size === 0) return lowestOffset;
+    return Math.max(lowestOffset, this.#emptied.get(keyOf(partition)) ?? 0);
+  }
+
+  /** Another number after each removal of records. */
+  get removals(): number {
+    return this.#removals;
+  }
+
+  /** Another number after each erasure of records. */
+  get erasures(): number {
+    return this.#erasures;
+  }
+
+  /** Takes an entry that was appended and is not committed. */
+  appended(entry: Entry): void {
+    if (changesTopicTable(entry)) this.#pending.push(entry);
+  }
+
+  commit(index: number): void {
+    for (let next = this.#pending.peek(); next !== undefined; next = this.#pending.peek()) {
+      if (next.index > index) break;
+      this.#pending.shift();
+      if (this.#watchers.size > 0) this.#noteChange(next);
+      this.table.apply(next);
+      if (next.type === ENTRY_TYPE.topicRecords) this.#noteEmptied(next);
+      else this.#removals += 1;
+      if (next.type === ENTRY_TYPE.removal && decodeRemovals(next.payload).erasures.length > 0)
+        this.#noteErased();
+    }
+    this.#index = Math.max(this.#index, index);
+  }
+
+  /** Drops the entries from `fromIndex` on. None of them may be in the table. */
+  cut(fromIndex: number): void {
+    while ((this.#pending.peekLast()?.index ?? -1) >= fromIndex) this.#pending.pop();
+  }
+
+  /** Replaces everything by the encoded state after the entry `index`. */
+  restore(topics: Uint8Array, index: number): void {
+    this.#pending.clear();
+    this.#emptied.clear();
+    this.#removals += 1;
+    this.table.restore(topics);
+    this.#noteErased();
+    this.#index = index;
+    for (const partitions of this.#watchers.values()) {
+      for (const watchers of partitions.values()) this.#note(watchers);
+    }
+  }
+
+  /**
+   * Calls `listener` in `tell` after each change of a partition, also when it is deleted. Returns a
+   * function that ends this.
+   */
+  watch({ topicId, partition }: PartitionId, listener: () => void): () => void {
+    const partitions = this.#watchers.get(topicId) ?? new Map<number, Set<() => void>>();
+    this.#watchers.set(topicId, partitions);
+    const watchers = partitions.get(partition) ?? new Set();
+    partitions.set(partition, watchers);
+    watchers.add(listener);
+    return () => {
+      watchers.delete(listener);
+      if (watchers.size === 0 && partitions.get(partition) === watchers)
+        partitions.delete(partition);
+      if (partitions.size === 0 && this.#watchers.get(topicId) === partitions) {
+        this.#watchers.delete(topicId);
+      }
+    };
+  }
+
+  /** Tells the watchers of all partitions that have changed. */
+  tell(): void {
+    if (this.#changed.size === 0) return;
+    const changed = [...this.#changed];
+    this.#changed.clear();
+    for (const listener of changed) listener();
+  }
+
+  #noteErased(): void {
+    this.#erasures += 1;
+    this.#onErased();
+  }
+
+  #noteEmptied({ payload }: Entry): void {
+    if (!hasEmptied(payload)) return;
+    for (const part of partsOf(payload)) {
+      if (isEmptiedBatch(part.batch)) this.#emptied.set(keyOf(part), offsetsOf(part.batch).to);
+    }
+  }
+
+  #noteChange({ type, payload }: Entry): void {
+    if (type === ENTRY_TYPE.topicRecords) this.#noteAll(partsOf(payload));
+    else if (type === ENTRY_TYPE.removal) this.#noteAll(decodeRemovals(payload).removals);
+    else if (type === ENTRY_TYPE.topic) {
+      const change = decodeTopicChange(payload);
+      if (change.kind === "create") return;
+      for (const watchers of this.#watchers.get(change.topicId)?.values() ?? []) {
+        this.#note(watchers);
+      }
+    }
+  }
+
+  #noteAll(ids: readonly PartitionId[]): void {
+    for (const { topicId, partition } of ids) {
+      this.#note(this.#watchers.get(topicId)?.get(partition));
+    }
+  }
+
+  #note(watchers: ReadonlySet<() => void> | undefined): void {
+    for (const listener of watchers ?? []) this.#changed.add(listener);
+  }
+}
+
+function keyOf({ topicId, partition }: PartitionId): string {
+  return `${topicId}/${partition}`;
+}
+
+/** Whether an entry of topic records has a batch without records. */
+function hasEmptied(payload: Uint8Array): boolean {
+  for (let at = 0; at < payload.length;) {
+    const { batchBytes } = readPartHead(payload, at);
+    if (batchBytes === BATCH_OVERHEAD_BYTES) return true;
+    at += PART_HEAD_BYTES + batchBytes;
+  }
+  return false;
+}

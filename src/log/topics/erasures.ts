@@ -1,0 +1,306 @@
+import {
+  claimedInflatedBytes,
+  ENTRY_TYPE,
+  getU32,
+  getU64,
+  isCompressed,
+  isEmptiedBatch,
+  offsetOutOfRange,
+  ProglogError,
+  putU32,
+  putU64,
+} from "../../base/index.ts";
+import type { Entry } from "../../base/index.ts";
+import { isUnreadable } from "../../compression/index.ts";
+import { eraseRecords } from "../format/erased-batch.ts";
+import type { OffsetRange } from "../format/erased-batch.ts";
+import {
+  comparePartitions,
+  DEFAULT_PARTITION,
+  encodeParts,
+  formerPartBytes,
+  offsetsOf,
+  partsOf,
+} from "../format/topic-entry.ts";
+import type { Erasure, PartitionId } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+
+const ROW_BYTES = 40;
+
+/** An erasure in the table, with the index of its entry. */
+export interface KnownErasure extends Erasure {
+  readonly index: number;
+}
+
+/**
+ * The erased records of all partitions, as ranges of offsets. Reads leave out their content, because
+ * it can still be on the disk, or come back with a repair.
+ */
+export class Erasures {
+  /** Sorted by partition and offset. Ranges neither overlap nor touch. */
+  #all: KnownErasure[] = [];
+
+  get count(): number {
+    return this.#all.length;
+  }
+
+  get all(): readonly KnownErasure[] {
+    return this.#all;
+  }
+
+  add({ topicId, partition, ...erasure }: KnownErasure): void {
+    const place = this.#touching({ topicId, partition, ...erasure });
+    const first = this.#all[place.start];
+    const isKnown = place.end > place.start && first !== undefined && covers(first, erasure);
+    // Its records are erased already, and their content may have left the disk.
+    if (isKnown) return;
+    const merged = [...this.#all.slice(place.start, place.end), erasure];
+    this.#all.splice(place.start, place.end - place.start, {
+      topicId,
+      partition,
+      from: Math.min(...merged.map(({ from }) => from)),
+      to: Math.max(...merged.map(({ to }) => to)),
+      index: Math.max(...merged.map(({ index }) => index)),
+    });
+  }
+
+  /** The number of ranges after the erasure. */
+  countWith(erasure: Erasure): number {
+    const { start, end } = this.#touching(erasure);
+    return this.count + 1 - (end - start);
+  }
+
+  /**
+   * Forgets erasures whose entries are before an index, because the log begins there. Their records
+   * are older still. Deleted topics and removed records are no reason: their content can be on the
+   * disk until then.
+   */
+  removeBefore(index: number): void {
+    if (this.#all.some((each) => each.index < index))
+      this.#all = this.#all.filter((each) => each.index >= index);
+  }
+
+  /** The places of the ranges that become one with this one. */
+  #touching(erasure: Erasure): { readonly start: number; readonly end: number } {
+    const start = this.#firstEndingAt(erasure, erasure.from);
+    let end = start;
+    for (; end < this.#all.length; end++) {
+      const next = this.#all[end] as Erasure;
+      if (comparePartitions(next, erasure) !== 0 || next.from > erasure.to) break;
+    }
+    return { start, end };
+  }
+
+  /** The erased offsets of a partition from `from` up to but not including `to`. */
+  within(id: PartitionId, { from, to }: OffsetRange): OffsetRange[] {
+    const found: OffsetRange[] = [];
+    for (let at = this.#firstEndingAt(id, from + 1); at < this.#all.length; at++) {
+      const next = this.#all[at] as Erasure;
+      if (comparePartitions(next, id) !== 0 || next.from >= to) break;
+      found.push({ from: Math.max(from, next.from), to: Math.min(to, next.to) });
+    }
+    return found;
+  }
+
+  /** The place of a partition's first range that ends at or after an offset. */
+  #firstEndingAt(id: PartitionId, offset: number): number {
+    let low = 0;
+    let high = this.#all.length;
+    while (low < high) {
+      const middle = (low + high) >>> 1;
+      const row = this.#all[middle] as Erasure;
+      const order = comparePartitions(row, id);
+      if (order < 0 || (order === 0 && row.to < offset)) low = middle + 1;
+      else high = middle;
+    }
+    return low;
+  }
+
+  /** The size of `encode()`. */
+  get encodedBytes(): number {
+    return this.#all.length === 0 ? 0 : this.#all.length * ROW_BYTES + 4;
+  }
+
+  /**
+   * For each range: topic id u64 · partition u32 · 0 u32 · first offset u64 · the one after the last
+   * u64 · index u64. Then their number u32. Nothing if there are none.
+   */
+  encodeInto(bytes: Uint8Array, start: number): void {
+    if (this.#all.length === 0) return;
+    let at = start;
+    for (const { topicId, partition, from, to, index } of this.#all) {
+      putU64(bytes, at, topicId);
+      putU32(bytes, at + 8, partition);
+      putU64(bytes, at + 16, from);
+      putU64(bytes, at + 24, to);
+      putU64(bytes, at + 32, index);
+      at += ROW_BYTES;
+    }
+    putU32(bytes, at, this.#all.length);
+  }
+
+  /** Reads the ranges at the end of `bytes`. Returns where they begin; undefined if malformed. */
+  restoreFromEnd(bytes: Uint8Array): number | undefined {
+    const count = bytes.length < 4 ? 0 : getU32(bytes, bytes.length - 4);
+    const start = bytes.length - 4 - count * ROW_BYTES;
+    if (start < 0) return undefined;
+    this.#all = Array.from({ length: count }, (_, row) => {
+      const at = start + row * ROW_BYTES;
+      return {
+        topicId: getU64(bytes, at),
+        partition: getU32(bytes, at + 8),
+        from: getU64(bytes, at + 16),
+        to: getU64(bytes, at + 24),
+        index: getU64(bytes, at + 32),
+      };
+    });
+    return start;
+  }
+
+  clear(): void {
+    this.#all = [];
+  }
+}
+
+function covers(range: OffsetRange, { from, to }: OffsetRange): boolean {
+  return range.from <= from && to <= range.to;
+}
+
+/**
+ * Throws `OFFSET_OUT_OF_RANGE` if a range ends behind the last record, and `RESOURCE_EXHAUSTED` if
+ * there are too many ranges already. Deleted records can be erased, because they may still be on the disk.
+ */
+export function checkErasure(
+  records: { readonly lowestOffset: number; readonly highWatermark: number },
+  erasure: Erasure,
+  erasures: Erasures,
+): void {
+  const { from, to } = erasure;
+  const { lowestOffset, highWatermark } = records;
+  for (const offset of [from, to]) {
+    if (Number.isSafeInteger(offset) && offset >= 0) continue;
+    throw new ProglogError(
+      "INVALID_ARGUMENT",
+      `an offset must be an integer from 0, not ${offset}`,
+    );
+  }
+  if (from >= to) {
+    const message = `there are no records from offset ${from} up to but not including ${to}`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  if (to - from > limits.batchRecordsMax) {
+    const message = `at most ${limits.batchRecordsMax} records can be erased at once, not ${to - from}`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  if (to > highWatermark) throw offsetOutOfRange(to - 1, { lowestOffset, highWatermark });
+  if (erasures.countWith(erasure) <= limits.erasedRangesMax) return;
+  throw new ProglogError(
+    "RESOURCE_EXHAUSTED",
+    `this log remembers ${erasures.count} ranges of erased records, which is the limit: delete old records first`,
+  );
+}
+
+/**
+ * Throws the errors of `eraseRecords` if a batch cannot be read without the records of a range. An
+ * erasure cannot be taken back, so this is tried before it is appended.
+ */
+export async function tryErasure(
+  records: {
+    readonly lowestOffset: number;
+    readBatches(
+      offset: number,
+      options: { maxBytes: number; limitOffset: number },
+    ): Promise<Uint8Array[]>;
+  },
+  range: OffsetRange,
+): Promise<void> {
+  for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
+    const options = { maxBytes: limits.readChunkBytes, limitOffset: range.to };
+    let batches: Uint8Array[];
+    try {
+      batches = await records.readBatches(from, options);
+    } catch (error) {
+      // An earlier version may have erased a part of a batch without trying it. The whole can be.
+      if (!isUnreadable(error)) throw error;
+      from = Number(error.details["to_offset"]);
+      if (range.from <= Number(error.details["from_offset"]) && from <= range.to) continue;
+      throw error;
+    }
+    for (const batch of batches) {
+      await eraseRecords(batch, [range]);
+      from = offsetsOf(batch).to;
+    }
+  }
+}
+
+/**
+ * Batches of a partition without the content of erased records; at least the first one. Of compressed
+ * batches with such records, it returns one, because they take long. Throws the errors of
+ * `eraseRecords` for the first batch.
+ */
+export async function withoutErased(
+  id: PartitionId,
+  batches: Uint8Array[],
+  erasures: Erasures,
+): Promise<Uint8Array[]> {
+  if (erasures.count === 0) return batches;
+  const left: Uint8Array[] = [];
+  for (const batch of batches) {
+    const erasing = eraseIn(id, batch, erasures);
+    if (!(erasing instanceof Promise)) {
+      left.push(erasing);
+      continue;
+    }
+    // The batches before one that fails are returned. The next read gets the error.
+    const erased = await (left.length === 0 ? erasing : erasing.catch(() => undefined));
+    if (erased === undefined) break;
+    left.push(erased);
+    const isLarge = claimedInflatedBytes(batch) > limits.smallInflatedBytesMax;
+    if (isCompressed(batch) && (erased !== batch || isLarge)) break;
+  }
+  return left;
+}
+
+function eraseIn(
+  id: PartitionId,
+  batch: Uint8Array,
+  erasures: Erasures,
+): Uint8Array | Promise<Uint8Array> {
+  const ranges = isEmptiedBatch(batch) ? [] : erasures.within(id, offsetsOf(batch));
+  return ranges.length === 0 ? batch : eraseRecords(batch, ranges);
+}
+
+/**
+ * The entry without the content of erased records; undefined if it has none of them. Copies its
+ * payload before it waits.
+ */
+export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<Entry> | undefined {
+  if (erasures.count === 0) return undefined;
+  const { type, payload } = entry;
+  const isConcerned = (id: PartitionId, batch: Uint8Array): boolean =>
+    !isEmptiedBatch(batch) && erasures.within(id, offsetsOf(batch)).length > 0;
+  const copy = (): Entry => ({ ...entry, payload: payload.slice() });
+  if (type === ENTRY_TYPE.records) {
+    return isConcerned(DEFAULT_PARTITION, payload) ? recordsWithout(copy(), erasures) : undefined;
+  }
+  if (type !== ENTRY_TYPE.topicRecords) return undefined;
+  const isWanted = partsOf(payload).some((part) => isConcerned(part, part.batch));
+  return isWanted ? partsWithout(copy(), erasures) : undefined;
+}
+
+async function recordsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
+  return { ...entry, payload: await eraseIn(DEFAULT_PARTITION, entry.payload, erasures) };
+}
+
+async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
+  const parts = await Promise.all(
+    partsOf(entry.payload).map(async (part) => {
+      const batch = await eraseIn(part, part.batch, erasures);
+      return { ...part, batch, formerBytes: formerPartBytes(part) };
+    }),
+  );
+  const payload = encodeParts(parts);
+  if (payload.length <= limits.entryPayloadBytesMax) return { ...entry, payload };
+  const message = `without its erased records, entry ${entry.index} is too large`;
+  throw new ProglogError("UNSUPPORTED_COMPRESSION", message);
+}

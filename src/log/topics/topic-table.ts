@@ -1,0 +1,447 @@
+import {
+  Arena,
+  ENTRY_TYPE,
+  getU32,
+  getU64,
+  ProglogError,
+  putU32,
+  putU64,
+} from "../../base/index.ts";
+import type { Entry, Piece, TopicSettings } from "../../base/index.ts";
+import type { SideState } from "../format/control-entries.ts";
+import { decodeLogStart } from "../format/log-start.ts";
+import {
+  decodeRemovals,
+  decodeSettings,
+  decodeTopicChange,
+  encodeSettings,
+  formerPartBytes,
+  offsetsOf,
+  partsOf,
+} from "../format/topic-entry.ts";
+import type { LostEnd, PartitionId, Removal, TopicChange } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
+import { Erasures } from "./erasures.ts";
+
+/** A partition of a topic. It shows the row in the table, and the last one after a deletion. */
+export class Partition implements PartitionId {
+  readonly topic: Topic;
+  readonly partition: number;
+
+  constructor(topic: Topic, partition: number) {
+    this.topic = topic;
+    this.partition = partition;
+  }
+
+  get topicId(): number {
+    return this.topic.id;
+  }
+
+  /** The first offset that is not removed. */
+  get lowestOffset(): number {
+    return this.#read(ROW.lowestOffset);
+  }
+
+  get nextOffset(): number {
+    return this.#read(ROW.nextOffset);
+  }
+
+  /** When the last batch was appended, in ms since 1970, rounded up to seconds; 0: never. */
+  get lastAppendedAt(): number {
+    const { rows, place } = this.topic;
+    return 1_000 * getU32(rows.bytes, place.at + this.partition * ROW_BYTES + ROW.lastAppendedAt);
+  }
+
+  /** The size of all batches that were ever appended. */
+  get appendedBytes(): number {
+    return this.#read(ROW.appendedBytes);
+  }
+
+  /** The size of all batches that are removed. */
+  get removedBytes(): number {
+    return this.#read(ROW.removedBytes);
+  }
+
+  #read(field: number): number {
+    const { rows, place } = this.topic;
+    return getU64(rows.bytes, place.at + this.partition * ROW_BYTES + field);
+  }
+}
+
+const NO_SETTINGS: TopicSettings = {};
+const NO_PARTITIONS: readonly Partition[] = [];
+
+/** A topic. Only the table changes it. */
+export class Topic {
+  /** The index of the entry that created it. */
+  readonly id: number;
+  readonly name: string;
+  settings: TopicSettings;
+  /** The encoded rows of its partitions. */
+  rows: Arena;
+  place: Piece;
+  /** Its encoded name and settings. */
+  text: Piece;
+  /** Created when they are first asked for, because there may be 100,000 topics. */
+  #partitions = NO_PARTITIONS;
+
+  constructor(
+    { id, name, settings }: Pick<Topic, "id" | "name" | "settings">,
+    { rows, place, text }: Pick<Topic, "rows" | "place" | "text">,
+  ) {
+    this.id = id;
+    this.name = name;
+    this.settings = settings;
+    this.rows = rows;
+    this.place = place;
+    this.text = text;
+  }
+
+  get partitionCount(): number {
+    return this.place.length / ROW_BYTES;
+  }
+
+  get partitions(): readonly Partition[] {
+    const known = this.#partitions;
+    if (known.length === this.partitionCount) return known;
+    const count = this.partitionCount - known.length;
+    const added = Array.from({ length: count }, (_, n) => new Partition(this, known.length + n));
+    this.#partitions = known.length === 0 ? added : [...known, ...added];
+    return this.#partitions;
+  }
+}
+
+/**
+ * The topics of a log besides `default`, with the offsets of their partitions. A pure function of
+ * the log's entries, so every replica has the same table at the same index.
+ *
+ * Decisions about entries are made before they are appended. If a part or a change does not fit,
+ * earlier entries were lost by damage, and the table takes what it can until they are repaired.
+ *
+ * Offsets, names and settings are kept as `encode` returns them, because each new segment stores
+ * them, and 100,000 topics must not delay it.
+ */
+export class TopicTable implements SideState {
+  /** By id, which is also the order of creation. */
+  readonly #byId = new Map<number, Topic>();
+  readonly #byName = new Map<string, Topic>();
+  #rows = new Arena();
+  #texts = new Arena();
+  /** Another number after each change of a topic's settings. */
+  settingsVersion: number = 0;
+  #isIncomplete = false;
+  /** Also those of `default`. */
+  readonly erasures: Erasures = new Erasures();
+
+  /**
+   * Whether entries were lost by damage, perhaps also some that created topics. A topic that is
+   * missing here may then exist.
+   */
+  get isIncomplete(): boolean {
+    return this.#isIncomplete;
+  }
+
+  /** All topics, oldest first. */
+  get all(): Iterable<Topic> {
+    return this.#byId.values();
+  }
+
+  get names(): Iterable<string> {
+    return this.#byName.keys();
+  }
+
+  get size(): number {
+    return this.#byId.size;
+  }
+
+  get partitionCount(): number {
+    return this.#rows.usedBytes / ROW_BYTES;
+  }
+
+  /** The size of `encode()`. */
+  get encodedBytes(): number {
+    const { encodedBytes } = this.erasures;
+    const isEmpty = this.size === 0 && !this.#isIncomplete && encodedBytes === 0;
+    if (isEmpty) return 0;
+    return HEAD_BYTES + this.#rows.usedBytes + this.#texts.usedBytes + encodedBytes;
+  }
+
+  named(name: string): Topic | undefined {
+    return this.#byName.get(name);
+  }
+
+  withId(id: number): Topic | undefined {
+    return this.#byId.get(id);
+  }
+
+  partition({ topicId, partition }: PartitionId): Partition | undefined {
+    return this.#byId.get(topicId)?.partitions[partition];
+  }
+
+  apply({ type, payload, index, appendedAt }: Entry): void {
+    if (type === ENTRY_TYPE.topicRecords) {
+      for (const part of partsOf(payload)) {
+        const row = this.#rowOf(part);
+        if (row === undefined) continue;
+        const { bytes } = this.#rows;
+        const appendedBytes = getU64(bytes, row + ROW.appendedBytes) + formerPartBytes(part);
+        putU64(bytes, row + ROW.nextOffset, offsetsOf(part.batch).to);
+        putU64(bytes, row + ROW.appendedBytes, appendedBytes);
+        putU32(bytes, row + ROW.lastAppendedAt, Math.ceil(appendedAt / 1_000));
+      }
+    } else if (type === ENTRY_TYPE.topic) {
+      this.#change(decodeTopicChange(payload), index);
+    } else if (type === ENTRY_TYPE.removal) {
+      const { removals, erasures } = decodeRemovals(payload);
+      for (const removal of removals) this.#removeBefore(removal);
+      for (const erasure of erasures) this.erasures.add({ ...erasure, index });
+    } else if (type === ENTRY_TYPE.logStart) {
+      this.erasures.removeBefore(decodeLogStart(payload).index);
+    }
+  }
+
+  #removeBefore(removal: Removal): void {
+    const row = this.#rowOf(removal);
+    const { bytes } = this.#rows;
+    if (row === undefined || removal.offset <= getU64(bytes, row + ROW.lowestOffset)) return;
+    putU64(bytes, row + ROW.lowestOffset, removal.offset);
+    // The removed records may have been in a damaged entry.
+    const next = Math.max(removal.offset, getU64(bytes, row + ROW.nextOffset));
+    putU64(bytes, row + ROW.nextOffset, next);
+    putU64(bytes, row + ROW.removedBytes, removal.removedBytes);
+  }
+
+  /** Leaves out the offsets of damaged entries. See `skipLostTopics`. */
+  lost(ends: readonly LostEnd[] | number): void {
+    this.#isIncomplete = true;
+    const { bytes } = this.#rows;
+    if (typeof ends === "number") {
+      for (const { place } of this.all) {
+        for (let row = place.at; row < place.at + place.length; row += ROW_BYTES) {
+          const next = getU64(bytes, row + ROW.nextOffset) + ends * limits.lostOffsetsPerEntry;
+          putU64(bytes, row + ROW.nextOffset, next);
+        }
+      }
+      return;
+    }
+    for (const end of ends) {
+      const row = this.#rowOf(end);
+      if (row === undefined || end.nextOffset <= getU64(bytes, row + ROW.nextOffset)) continue;
+      putU64(bytes, row + ROW.nextOffset, end.nextOffset);
+    }
+  }
+
+  /** The position of a partition's row. */
+  #rowOf({ topicId, partition }: PartitionId): number | undefined {
+    const topic = this.#byId.get(topicId);
+    const exists = topic !== undefined && partition < topic.partitionCount;
+    return exists ? topic.place.at + partition * ROW_BYTES : undefined;
+  }
+
+  #change(change: TopicChange, index: number): void {
+    if (change.kind === "create") {
+      const { name, settings, partitions } = change;
+      const former = this.#byName.get(name);
+      if (former !== undefined) this.#remove(former);
+      const text = this.#addText(index, name, settings);
+      const place = this.#addRows(index, 0, partitions);
+      this.#add(new Topic({ id: index, name, settings }, { rows: this.#rows, place, text }));
+      return;
+    }
+    const topic = this.#byId.get(change.topicId);
+    if (topic === undefined) return;
+    if (change.kind === "delete") {
+      this.#remove(topic);
+      return;
+    }
+    topic.settings = change.settings;
+    this.settingsVersion += 1;
+    this.#texts.remove(topic.text);
+    topic.text = this.#addText(topic.id, topic.name, topic.settings);
+    if (change.partitions > topic.partitionCount) this.#grow(topic, change.partitions);
+  }
+
+  #add(topic: Topic): void {
+    this.#byId.set(topic.id, topic);
+    this.#byName.set(topic.name, topic);
+  }
+
+  #grow(topic: Topic, partitions: number): void {
+    const { place, partitionCount } = topic;
+    const grown = this.#addRows(topic.id, partitionCount, partitions);
+    this.#rows.bytes.copyWithin(grown.at, place.at, place.at + place.length);
+    this.#rows.remove(place);
+    topic.place = grown;
+  }
+
+  #remove(topic: Topic): void {
+    const { place } = topic;
+    this.#byId.delete(topic.id);
+    this.#byName.delete(topic.name);
+    this.#texts.remove(topic.text);
+    this.#rows.remove(place);
+    // Readers may still have it, and its place will be used by others.
+    topic.rows = new Arena(this.#rows.bytes.slice(place.at, place.at + place.length));
+    topic.place = { at: 0, length: place.length };
+  }
+
+  /** Adds rows for `count` partitions. Those before `from` are left to the caller. */
+  #addRows(topicId: number, from: number, count: number): Piece {
+    const place = this.#rows.add(count * ROW_BYTES);
+    const { bytes } = this.#rows;
+    for (let partition = from; partition < count; partition++) {
+      putU64(bytes, place.at + partition * ROW_BYTES, topicId);
+      putU32(bytes, place.at + partition * ROW_BYTES + ROW.partition, partition);
+    }
+    return place;
+  }
+
+  #addText(topicId: number, name: string, settings: TopicSettings): Piece {
+    const encodedSettings = encodeSettings(settings);
+    const text = this.#texts.add(TOPIC_BYTES + name.length + encodedSettings.length);
+    const { bytes } = this.#texts;
+    putU64(bytes, text.at, topicId);
+    putU32(bytes, text.at + 8, name.length);
+    putU32(bytes, text.at + 12, encodedSettings.length);
+    const nameAt = text.at + TOPIC_BYTES;
+    // Names consist of ASCII characters.
+    for (let i = 0; i < name.length; i++) bytes[nameAt + i] = name.charCodeAt(i);
+    bytes.set(encodedSettings, nameAt + name.length);
+    return text;
+  }
+
+  /**
+   * Head: version u32 (1) · topics u32 · partitions u32 · flags u32. Then one row for each partition,
+   * sorted by topic id and partition: topic id u64 · partition u32 · last append u32 (s) · lowest offset u64 ·
+   * next offset u64 · appended bytes u64 · removed bytes u64. Then each topic: id u64 · bytes of
+   * the name u32 · bytes of the settings u32 · name · settings. Then the erased records, if there are
+   * any. Equal tables have equal bytes; the empty table has none.
+   */
+  encode(): Uint8Array {
+    const bytes = new Uint8Array(this.encodedBytes);
+    if (bytes.length === 0) return bytes;
+    putU32(bytes, 0, VERSION);
+    putU32(bytes, 4, this.size);
+    putU32(bytes, 8, this.partitionCount);
+    const flags =
+      (this.#isIncomplete ? FLAGS.incomplete : 0) + (this.erasures.count > 0 ? FLAGS.erasures : 0);
+    putU32(bytes, 12, flags);
+    const end = this.#rows.copyTo(bytes, HEAD_BYTES, this.#pieces("place"));
+    this.#texts.copyTo(bytes, end, this.#pieces("text"));
+    this.erasures.encodeInto(bytes, bytes.length - this.erasures.encodedBytes);
+    return bytes;
+  }
+
+  *#pieces(kind: "place" | "text"): Generator<Piece> {
+    for (const topic of this.all) yield topic[kind];
+  }
+
+  /** Throws `UNSUPPORTED_FORMAT` if the bytes are malformed. */
+  restore(bytes: Uint8Array): void {
+    this.settingsVersion += 1;
+    this.#byId.clear();
+    this.#byName.clear();
+    this.#rows = new Arena();
+    this.#texts = new Arena();
+    this.#isIncomplete = false;
+    this.erasures.clear();
+    if (bytes.length === 0) return;
+    if (bytes.length < HEAD_BYTES || getU32(bytes, 0) !== VERSION) {
+      throw malformed("has an unknown version");
+    }
+    const topics = getU32(bytes, 4);
+    const flags = getU32(bytes, 12);
+    this.#isIncomplete = (flags & FLAGS.incomplete) !== 0;
+    const hasErasures = (flags & FLAGS.erasures) !== 0;
+    const textsEnd = hasErasures ? this.erasures.restoreFromEnd(bytes) : bytes.length;
+    const rowsEnd = HEAD_BYTES + getU32(bytes, 8) * ROW_BYTES;
+    if (textsEnd === undefined || rowsEnd > textsEnd) throw malformed("is truncated");
+    this.#rows = new Arena(bytes.slice(HEAD_BYTES, rowsEnd));
+    this.#texts = new Arena(bytes.slice(rowsEnd, textsEnd));
+    const texts = Buffer.from(this.#texts.bytes.buffer);
+    let row = 0;
+    let at = 0;
+    for (let read = 0; read < topics; read++) {
+      const topic = this.#restoreTopic(texts, row, at);
+      this.#add(topic);
+      row += topic.place.length;
+      at += topic.text.length;
+    }
+    if (row !== this.#rows.usedBytes) throw malformed("is out of order");
+    if (at !== this.#texts.usedBytes) throw malformed("has extra bytes");
+  }
+
+  /** The topic whose rows begin at `row`, and whose text begins at `at`. */
+  #restoreTopic(texts: Buffer, row: number, at: number): Topic {
+    const nameAt = at + TOPIC_BYTES;
+    if (nameAt > texts.length) throw malformed("is truncated");
+    const id = getU64(texts, at);
+    const settingsAt = nameAt + getU32(texts, at + 8);
+    const end = settingsAt + getU32(texts, at + 12);
+    if (end > texts.length) throw malformed("is truncated");
+    // Names consist of ASCII characters, and a decoder for UTF-8 takes ten times as long.
+    const name = texts.toString("latin1", nameAt, settingsAt);
+    const settings =
+      settingsAt === end ? NO_SETTINGS : decodeSettings(texts.subarray(settingsAt, end));
+    const place = { at: row, length: this.#rowsOfTopic(id, row) };
+    const text = { at, length: end - at };
+    return new Topic({ id, name, settings }, { rows: this.#rows, place, text });
+  }
+
+  /** The size of all rows of a topic from `from` on. */
+  #rowsOfTopic(topicId: number, from: number): number {
+    const { bytes } = this.#rows;
+    let at = from;
+    for (let partition = 0; at < bytes.length && getU64(bytes, at) === topicId; partition++) {
+      if (getU32(bytes, at + ROW.partition) !== partition) throw malformed("is out of order");
+      at += ROW_BYTES;
+    }
+    return at - from;
+  }
+}
+
+const VERSION = 1;
+const HEAD_BYTES = 16;
+const FLAGS = { incomplete: 1, erasures: 2 } as const;
+const ROW_BYTES = 48;
+/** The positions of fields in a row. It begins with the topic's id. */
+const ROW = {
+  partition: 8,
+  lastAppendedAt: 12,
+  lowestOffset: 16,
+  nextOffset: 24,
+  appendedBytes: 32,
+  removedBytes: 40,
+} as const;
+const TOPIC_BYTES = 16;
+
+/** The layout of the rows, for searches in a file that is not read as a whole. */
+export const TOPIC_ROWS: { readonly headBytes: number; readonly rowBytes: number } = {
+  headBytes: HEAD_BYTES,
+  rowBytes: ROW_BYTES,
+};
+
+/** The offsets in the row at `at`. */
+export function readTopicRow(bytes: Uint8Array, at: number): PartitionId & TopicRow {
+  return {
+    topicId: getU64(bytes, at),
+    partition: getU32(bytes, at + ROW.partition),
+    nextOffset: getU64(bytes, at + ROW.nextOffset),
+    appendedBytes: getU64(bytes, at + ROW.appendedBytes),
+  };
+}
+
+/** The state of a partition before a segment. */
+export interface TopicRow {
+  readonly nextOffset: number;
+  readonly appendedBytes: number;
+}
+
+/** The number of partitions in an encoded table. */
+export function topicRowCount(head: Uint8Array): number {
+  return getU32(head, 8);
+}
+
+function malformed(what: string): ProglogError {
+  return new ProglogError("UNSUPPORTED_FORMAT", `the table of topics ${what}`);
+}

@@ -1,0 +1,22 @@
+export * from "../gossip/limits.ts";
+
+const MiB = 1024 * 1024;
+
+/** Queued events per subscriber. The oldest are dropped, which is reported. */
+export const membershipEventsMax = 4_096;
+/** The delay before a failed join is repeated. It doubles up to the second value. */
+export const joinRetryMsMin = 1_000;
+export const joinRetryMsMax = 30_000;
+/** Seeds contacted at once, and random members from the snapshot that are contacted too. */
+export const joinsAtOnceMax = 16;
+export const rememberedTriedMax = 16;
+/** Log lines about members in a burst. After that, there is one per `gossipComplaintIntervalMs`. */
+export const memberLinesMax = 256;
+/** The interval at which a member checks whether it has lost all others. */
+export const rejoinCheckMs = 30_000;
+/** The snapshot of members: minimum interval between writes, size, and number of members. */
+export const snapshotIntervalMs = 500;
+export const snapshotBytesMax: number = 1 * MiB;
+export const snapshotMembersMax = 1_024;
+/** Rounds per turn of membership, for listeners that cause new events. */
+export const membershipRoundsMax = 1_000;

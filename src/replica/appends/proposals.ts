@@ -1,0 +1,279 @@
+import { assert, Deque, ProglogError, recordSize } from "../../base/index.ts";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  AppendOptions,
+  AppendStream,
+  AppendTarget,
+  ProducerIdentity,
+  ProducerStamp,
+  RecordInput,
+  TargetedBatch,
+} from "../../base/index.ts";
+import type { LogStart, TopicRequest } from "../../log/index.ts";
+import * as limits from "../limits.ts";
+
+/** The content of a proposal. */
+export type Content =
+  | RecordContent
+  | BatchContent
+  | BatchesContent
+  | ProducerContent
+  | LogStartContent
+  | TopicContent
+  | RemovalContent;
+
+/** A single record; the server creates the batch. */
+export interface RecordContent {
+  readonly kind: "record";
+  readonly record: RecordInput;
+}
+
+/** A validated batch from a client. */
+export interface BatchContent {
+  readonly kind: "batch";
+  readonly batch: Uint8Array;
+  readonly recordCount: number;
+}
+
+/** Validated batches for several partitions of topics. All of them are appended, or none. */
+export interface BatchesContent {
+  readonly kind: "batches";
+  readonly batches: readonly TargetedBatch[];
+  /** In the same order, set when the proposal is decided. */
+  appended: readonly AppendedBatch[] | undefined;
+}
+
+/** Creates, changes or deletes a topic. */
+export interface TopicContent {
+  readonly kind: "topic";
+  readonly request: TopicRequest;
+}
+
+/** Removes the oldest records of partitions, or erases records. */
+export interface RemovalContent {
+  readonly kind: "removal";
+  /** As by `encodeRemovals`. */
+  readonly payload: Uint8Array;
+}
+
+/** Creates a producer. */
+export interface ProducerContent {
+  readonly kind: "producer";
+  readonly name: string;
+  /** Set when the proposal is decided. */
+  identity: ProducerIdentity | undefined;
+}
+
+/** A new log start or retention rule. */
+export interface LogStartContent {
+  readonly kind: "logStart";
+  /** Called when the proposal is decided, so that it takes earlier decisions into account. */
+  readonly plan: () => LogStart;
+}
+
+/** Whether a repeated batch has the same records as the original, or why this is unknown. */
+export type Outcome = "same" | "other" | ProglogError;
+
+/** The overhead of a proposal in bytes: entry, batch and object. */
+const PROPOSAL_BYTES = 128;
+
+/** An append from its arrival until its answer. */
+export class Proposal {
+  readonly content: Content;
+  readonly stamp: ProducerStamp | undefined;
+  readonly expectedOffset: number | undefined;
+  /** The partition of a topic; undefined for `default`. */
+  readonly to: AppendTarget | undefined;
+  readonly stream: AppendStream | undefined;
+  /** Its producer is accepted by Kafka's rule (`AppendOptions.adoptsProducer`). */
+  readonly adoptsProducer: boolean;
+  /** The caller's subject, to which its producers and its new topics count. */
+  readonly subject: string | undefined;
+  /** The size as used by all limits. */
+  readonly bytes: number;
+  /** Removed after the caller was answered because of an abort. */
+  signal: AbortSignal | undefined;
+
+  /** The result. It is sent when the entry at `waitIndex` is committed. */
+  answer: AppendAnswer | undefined = undefined;
+  refusal: ProglogError | undefined = undefined;
+  waitIndex = 0;
+  /** The result of comparing the records with those of the entry with the same producer stamp. */
+  comparison:
+    { readonly index: number; readonly term: number; readonly outcome: Outcome } | undefined =
+    undefined;
+
+  readonly #resolve: (answer: AppendAnswer) => void;
+  readonly #reject: (error: ProglogError) => void;
+
+  constructor(
+    content: Content,
+    bytes: number,
+    options: AppendOptions,
+    resolve: (answer: AppendAnswer) => void,
+    reject: (error: ProglogError) => void,
+  ) {
+    this.content = content;
+    this.stamp = options.stamp;
+    this.expectedOffset = options.expectedOffset;
+    this.to = options.to;
+    this.stream = options.stream;
+    this.adoptsProducer = options.adoptsProducer === true;
+    this.subject = options.origin?.subject;
+    this.signal = options.signal;
+    this.bytes = bytes;
+    this.#resolve = resolve;
+    this.#reject = reject;
+  }
+
+  /** Whether the record may share a batch with others: it has no stamp and no expected offset. */
+  get isPackable(): boolean {
+    return (
+      this.content.kind === "record" &&
+      this.stamp === undefined &&
+      this.expectedOffset === undefined &&
+      this.stream?.failed === undefined
+    );
+  }
+
+  /** Refuses the proposal, and from now on all later ones on the same stream. */
+  refuse(error: ProglogError, waitIndex: number): void {
+    this.refusal = error;
+    this.waitIndex = waitIndex;
+    if (this.stream !== undefined) this.stream.failed ??= error;
+  }
+
+  /** Answers the caller with the decided result. */
+  settle(): void {
+    if (this.refusal !== undefined) this.#reject(this.refusal);
+    else if (this.answer !== undefined) this.#resolve(this.answer);
+  }
+
+  /** Rejects the caller because the decided result did not take effect. */
+  fail(error: ProglogError): void {
+    if (this.stream !== undefined) this.stream.failed ??= error;
+    this.#reject(error);
+  }
+
+  /** Rejects a caller whose signal was aborted. The append itself continues. */
+  abandonIfAborted(): boolean {
+    if (this.signal?.aborted !== true) return false;
+    this.#reject(ProglogError.from(this.signal.reason, "CANCELLED"));
+    this.signal = undefined;
+    return true;
+  }
+}
+
+/** Whether two appends are for the same partition. */
+export function isSameTarget(a: AppendTarget | undefined, b: AppendTarget | undefined): boolean {
+  return a === b || (a?.topic === b?.topic && a?.partition === b?.partition);
+}
+
+/** The size of a content as used by all limits. */
+export function proposalBytes(content: Content): number {
+  switch (content.kind) {
+    case "record":
+      return PROPOSAL_BYTES + recordSize(content.record);
+    case "batch":
+      return PROPOSAL_BYTES + content.batch.length;
+    case "producer":
+      return PROPOSAL_BYTES + limits.producerNameBytesMax;
+    case "batches":
+      return content.batches.reduce((sum, { batch }) => sum + PROPOSAL_BYTES + batch.length, 0);
+    case "logStart":
+    case "topic":
+    case "removal":
+      return PROPOSAL_BYTES;
+  }
+}
+
+/**
+ * Undecided appends in order of arrival. The queue also counts unanswered appends that were removed
+ * from it; it is full at `proposalsMax` appends or `proposalsBytesMax` bytes.
+ *
+ * An append that cannot be decided yet is set aside, with the later appends that must not overtake
+ * it: those of its stream, or without a stream, those of its producer. Two streams of one producer
+ * may overtake each other, because the producer's sequences define the order.
+ */
+export class ProposalQueue {
+  readonly #waiting = new Deque<Proposal>();
+  readonly #aside = new Map<AppendStream | number | undefined, Proposal[]>();
+  #unanswered = 0;
+  #unansweredBytes = 0;
+
+  /** The number of queued proposals, without those set aside. */
+  get length(): number {
+    return this.#waiting.length;
+  }
+
+  /** The number of proposals without an answer, in the queue or not. */
+  get unanswered(): number {
+    return this.#unanswered;
+  }
+
+  hasRoomFor(bytes: number): boolean {
+    return (
+      this.#unanswered < limits.proposalsMax &&
+      this.#unansweredBytes + bytes <= limits.proposalsBytesMax
+    );
+  }
+
+  push(proposal: Proposal): void {
+    this.#waiting.push(proposal);
+    this.#unanswered += 1;
+    this.#unansweredBytes += proposal.bytes;
+  }
+
+  peek(): Proposal | undefined {
+    return this.#waiting.peek();
+  }
+
+  /** Removes the first proposal. It counts as unanswered until `answered`. */
+  shift(): Proposal | undefined {
+    return this.#waiting.shift();
+  }
+
+  /** Whether a proposal that this one must not overtake was set aside. */
+  isHeldUp(proposal: Proposal): boolean {
+    return this.#aside.size > 0 && this.#aside.has(rowOf(proposal));
+  }
+
+  /** Sets the first proposal aside until `restore`. */
+  setAside(): void {
+    const proposal = this.#waiting.shift();
+    assert(proposal !== undefined, "the queue is not empty");
+    const row = this.#aside.get(rowOf(proposal));
+    if (row === undefined) this.#aside.set(rowOf(proposal), [proposal]);
+    else row.push(proposal);
+  }
+
+  /**
+   * Returns a proposal and those behind it to the front of the queue. Ignored if it was answered
+   * meanwhile.
+   */
+  restore(proposal: Proposal): void {
+    const row = this.#aside.get(rowOf(proposal));
+    if (row?.[0] !== proposal) return;
+    this.#aside.delete(rowOf(proposal));
+    for (const each of row.reverse()) this.#waiting.unshift(each);
+  }
+
+  restoreAll(): void {
+    for (const [first] of [...this.#aside.values()]) if (first !== undefined) this.restore(first);
+  }
+
+  answered(proposal: Proposal): void {
+    this.#unanswered -= 1;
+    this.#unansweredBytes -= proposal.bytes;
+  }
+
+  *[Symbol.iterator](): Generator<Proposal, void> {
+    for (const row of this.#aside.values()) yield* row;
+    yield* this.#waiting;
+  }
+}
+
+function rowOf({ stream, stamp }: Proposal): AppendStream | number | undefined {
+  return stream ?? stamp?.id;
+}

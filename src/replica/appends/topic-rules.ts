@@ -1,0 +1,140 @@
+import {
+  GROUPS_TOPIC,
+  ProglogError,
+  TOPICS_LEVEL,
+  unknownPartition,
+  unknownTopic,
+} from "../../base/index.ts";
+import type { AppendTarget } from "../../base/index.ts";
+import { planChange } from "../../log/index.ts";
+import type { Partition, TopicChange, TopicRequest } from "../../log/index.ts";
+import type { ReplicaLog } from "../ports.ts";
+import { ownerOf } from "../producers/codec.ts";
+import type { Proposal } from "./proposals.ts";
+import type { TopicCreators } from "./topic-creators.ts";
+
+export interface TopicRulesDeps {
+  readonly log: Pick<ReplicaLog, "control" | "topics">;
+  /** The names of servers whose version does not know topics. */
+  readonly olderServers: () => readonly string[];
+  readonly creators: TopicCreators;
+}
+
+/** Finds the topics of appends, and decides whether a topic can be created. */
+export class TopicRules {
+  readonly #deps: TopicRulesDeps;
+  /** An unknown topic was compared with the others in this turn. */
+  #hasCompared = false;
+  #term = 0;
+
+  constructor(deps: TopicRulesDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call this before the decisions of a turn. */
+  beginTurn(term: number): void {
+    // Other leaders may have deleted topics meanwhile.
+    if (term !== this.#term) this.#deps.creators.clear();
+    this.#term = term;
+    this.#hasCompared = false;
+  }
+
+  /**
+   * The partition for an append, or the reason to refuse it. `admission` is the reason to refuse new
+   * data, if there is one.
+   */
+  partitionFor(
+    to: AppendTarget,
+    subject: string | undefined,
+    admission?: ProglogError,
+  ): Partition | ProglogError {
+    const { topics } = this.#deps.log;
+    const topic = topics.named(to.topic);
+    if (topic !== undefined) {
+      return topic.partitions[to.partition] ?? unknownPartition(to, topic.partitions.length);
+    }
+    if (to.create === true) {
+      const created = admission ?? this.#creation(to.topic, subject);
+      if (created instanceof ProglogError) return created;
+      if (to.partition !== 0) return needsPartitions(to);
+    }
+    // A turn can refuse thousands of appends, and looking for a similar name takes milliseconds.
+    const names = this.#hasCompared ? [] : topics.names;
+    this.#hasCompared = true;
+    return unknownTopic(to.topic, names);
+  }
+
+  /**
+   * The entries that create the missing topics of an append that asks for it. The log must get each
+   * before the next one is taken, so that the limits count it.
+   */
+  *missing({ to, content, subject }: Proposal): Generator<TopicChange, void> {
+    const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
+    const names = new Set<string>();
+    for (const each of targets) if (each?.create === true) names.add(each.topic);
+    // A new topic has only partition 0, so an append to another one is refused, and creates nothing.
+    for (const each of targets)
+      if (each !== undefined && each.partition !== 0) names.delete(each.topic);
+    for (const name of names) {
+      if (this.#deps.log.topics.named(name) !== undefined) continue;
+      const created = this.#creation(name, subject);
+      if (created instanceof ProglogError) continue;
+      if (ownerOf(subject) !== "") this.#deps.creators.created(name, ownerOf(subject));
+      yield created;
+    }
+  }
+
+  /** The entry for an operator's request. Throws the errors of `planChange`. */
+  plan(request: TopicRequest): TopicChange | undefined {
+    const change = planChange(request, this.#deps.log.topics);
+    // Deleting must always be possible, because it makes room.
+    if (change !== undefined && change.kind !== "delete") this.checkAllowed();
+    if (change?.kind === "delete") this.#deps.creators.deleted(request.name);
+    const creator = request.kind === "create" ? ownerOf(request.creator) : "";
+    if (creator !== "") this.#deps.creators.created(request.name, creator);
+    return change;
+  }
+
+  #creation(name: string, subject: string | undefined): TopicChange | ProglogError {
+    try {
+      return this.plan({ kind: "create", name }) as TopicChange;
+    } catch (caught) {
+      const error = ProglogError.from(caught);
+      const isReserved = error.code === "RESOURCE_EXHAUSTED" && this.#mayUseReserve(name, subject);
+      return isReserved ? { kind: "create", name, partitions: 1, settings: {} } : error;
+    }
+  }
+
+  /** Clients without an identity cannot be told apart, so they have no share. */
+  #mayUseReserve(name: string, subject: string | undefined): boolean {
+    if (name === GROUPS_TOPIC) return true;
+    const { creators, log } = this.#deps;
+    const owner = ownerOf(subject);
+    return owner !== "" && creators.mayUseReserve(owner, log.topics);
+  }
+
+  /** Throws unless all servers know topics. */
+  checkAllowed(): void {
+    const { log, olderServers } = this.#deps;
+    const older = log.control.featureLevel < TOPICS_LEVEL ? olderServers() : [];
+    if (older.length > 0) throw needsUpgrade(older);
+  }
+}
+
+function needsPartitions({ topic, partition }: AppendTarget): ProglogError {
+  return new ProglogError(
+    "UNKNOWN_LOG",
+    `there is no topic "${topic}", and an append creates only partition 0: to use partition ${partition}, create the topic with its number of partitions first`,
+    { details: { topic, partition: String(partition) }, notAppended: true },
+  );
+}
+
+/** Topics are refused as long as a server would not understand them. */
+export function needsUpgrade(names: readonly string[]): ProglogError {
+  const servers = names.toSorted();
+  return new ProglogError(
+    "UNAVAILABLE",
+    `topics need a newer version of proglog on ${servers.join(", ")}: upgrade all servers first`,
+    { details: { servers: servers.join(","), retryable: "false" }, notAppended: true },
+  );
+}

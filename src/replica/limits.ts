@@ -1,0 +1,105 @@
+export * from "../log/limits.ts";
+export * from "../raft/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** The leader packs batches for topics into entries of about this size. */
+export const topicEntryBytes: number = 16 * KiB;
+
+/** The same as a count, which limits the memory for very small records. */
+export const proposalsMax = 100_000;
+/** Appends decided in one turn of the event loop, which takes a few ms. */
+export const roundProposalsMax = 2_048;
+/** The interval of checks for aborted appends. */
+export const abandonedSweepIntervalMs = 10;
+
+/** The timing of Raft. */
+export const tickMs = 10;
+export const heartbeatTicks = 5;
+/** Time without a leader before a campaign: random, one to two times this (250 to 500 ms). */
+export const electionTimeoutTicks = 25;
+/** Unacknowledged appends to one follower, by number and by bytes. */
+export const raftInflightMessagesMax = 64;
+export const raftInflightBytesMax: number = 8 * MiB;
+/** The most recent entries in memory, for followers that are up to date. */
+export const raftTailBytesMax: number = 8 * MiB;
+/** Pieces read from disk for other followers. */
+export const raftChunksMax = 8;
+/** The read rate per lagging follower while no commit depends on it; protects append latency. */
+export const catchUpBytesPerSecond: number = 32 * MiB;
+/** If the commit index rests this long with entries pending, a commit may need a slow follower. */
+export const catchUpStuckMs = 100;
+/** The delay before a failed read for a follower is repeated. */
+export const raftReadRetryMs = 1_000;
+/** Entries applied at once, before other tasks run. */
+export const raftApplyBytesMax: number = 8 * MiB;
+/** Queued messages from other replicas; further ones are dropped. */
+export const raftInboxMax = 4_096;
+/** The timeout of a linearizable read without confirmation by a quorum. */
+export const readIndexTimeoutMs = 5_000;
+/** The silence after which a replica may be replaced by another with the same name. */
+export const replacedSilentMs = 10_000;
+/** A learner is promoted when it has everything that was committed this long ago. */
+export const promotedBehindMs = 1_000;
+/** The time that a closing leader waits for its accepted appends. */
+export const leaderDrainTimeoutMs = 1_000;
+/**
+ * The time that a replaced leader waits to learn the outcome of its uncommitted appends, about the
+ * length of several elections. After that, the outcome is reported as unknown.
+ */
+export const outcomeWaitMs = 2_000;
+/** The timeout for entries that repair a damaged range, and the delay before the next attempt. */
+export const repairTimeoutMs = 2_000;
+export const repairRetryMs = 500;
+
+/** Concurrent requests with forwarded appends. Further appends are queued. */
+export const forwardCallsMax = 16;
+/** The time that an append waits for a new leader: about the length of an election. */
+export const leaderWaitMs = 500;
+/**
+ * Client streams on other servers whose order a leader tracks. The least recently used is dropped,
+ * and its next appends are refused.
+ */
+export const forwardedStreamsMax = 10_000;
+
+/**
+ * Batches read from disk concurrently for comparison with repeated ones, and the number of batches
+ * cached after that. Each needs at most 2 MiB, so both need 16 MiB.
+ */
+export const originalsMax = 8;
+/**
+ * The timeout of such a comparison, after which the repeated batch is refused with `UNAVAILABLE`.
+ * Lower than `producerStallMsMin`, so that the client receives the error before it opens another
+ * stream.
+ */
+export const comparisonMsMax = 2_000;
+
+/**
+ * The total charge of appends that wait for decompression: the sizes that their gzip trailers
+ * claim. This is about one second of work. A single connection can use half of it.
+ */
+export const inflationBacklogBytesMax: number = 1024 * MiB;
+/** The minimum charge per byte in memory, so that at most 32 MiB are held. */
+export const inflationChargePerHeldByte = 32;
+
+/** Traced appends at a time for which the fsync is recorded. */
+export const tracedAppendsMax = 64;
+
+/** Idempotent producers in the table; the least recently used is dropped first. */
+export const producersMax = 10_000;
+/**
+ * The number of producers that one subject keeps if others create new ones. When the table is full,
+ * a subject with more loses its own least recently used producer first. This is a tenth of
+ * `producersMax`, so at most nine subjects can exceed it, and finding the largest one has a
+ * constant cost.
+ */
+export const producersShare = 1_000;
+
+/** A producer's batches in a topic are remembered at least this long: twice a client's retries. */
+export const producerPartitionKeptMs = 120_000;
+/**
+ * Rows that this table has dropped, and that each replica still has in its memory. The subject with
+ * the most loses its own first.
+ */
+export const producerPartitionsDroppedMax = 10_000;

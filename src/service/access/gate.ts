@@ -1,0 +1,93 @@
+import type { Duplex } from "node:stream";
+import { ProglogError, silentObserver } from "../../base/index.ts";
+import type { Observer } from "../../base/index.ts";
+import * as limits from "../limits.ts";
+import { CallAccess } from "./call-access.ts";
+import type { AccessContext, Caller, Decision } from "./call-access.ts";
+import type { Permission } from "./permissions.ts";
+
+/** Maps connections to callers. Implemented by `auth`, connected by the agent. */
+export interface Authorizer {
+  callerOf(socket: Duplex): Caller;
+  /** A client that another server has identified, by the `subject` and the `peer` that it had there. */
+  callerAt(subject: string, peer: string): Caller;
+  /** Calls back when permissions may have changed. Returns a function that unsubscribes. */
+  onChange(listener: () => void): () => void;
+}
+
+export interface GateOptions {
+  readonly authorizer: Authorizer;
+  readonly observer?: Observer | undefined;
+  /** Log allowed calls too, not only denied ones. */
+  readonly auditAll?: boolean | undefined;
+}
+
+/**
+ * Gives each call of any port the object that checks its permission, and logs the denials. When
+ * permissions change, it ends open calls that are no longer allowed.
+ */
+export class Gate {
+  readonly #authorizer: Authorizer;
+  readonly #observer: Observer;
+  readonly #context: AccessContext;
+  /** Open calls, with the function that ends each. */
+  readonly #open = new Map<CallAccess, (error: ProglogError) => void>();
+
+  constructor(options: GateOptions) {
+    this.#authorizer = options.authorizer;
+    this.#observer = options.observer ?? silentObserver;
+    this.#context = {
+      auditAll: options.auditAll ?? false,
+      consumers: new WeakMap(),
+      report: (decision) => this.#report(decision),
+    };
+    this.#authorizer.onChange(() => this.#recheckAll());
+  }
+
+  callerOf(socket: Duplex): Caller {
+    return this.#authorizer.callerOf(socket);
+  }
+
+  callerAt(subject: string, peer: string): Caller {
+    return this.#authorizer.callerAt(subject, peer);
+  }
+
+  /** Without a caller, or for a method that has no permission in the table, everything is denied. */
+  accessOf(
+    caller: Caller | undefined,
+    permission: Permission | undefined,
+    method: string,
+  ): CallAccess {
+    return new CallAccess(this.#context, caller, permission, method);
+  }
+
+  /** Calls `revoke` once if the call loses its permission. The result ends the registration. */
+  watch(access: CallAccess, revoke: (error: ProglogError) => void): () => void {
+    this.#open.set(access, revoke);
+    return () => this.#open.delete(access);
+  }
+
+  #recheckAll(): void {
+    this.#context.consumers = new WeakMap();
+    for (const [access, revoke] of this.#open) {
+      const error = access.refusalAfterWait();
+      if (error === undefined) continue;
+      this.#open.delete(access);
+      // Part of the stream may have been appended, so `notAppended` must not be set.
+      revoke(new ProglogError(error.code, error.message));
+    }
+  }
+
+  #report({ outcome, caller, method, topic, group, error }: Decision): void {
+    if (error !== undefined) this.#observer.count(`access_${outcome}_total`);
+    this.#observer.log(error === undefined ? "info" : "warn", `access.${outcome}`, {
+      subject: caller?.subject,
+      peer: caller?.peer,
+      method: method.slice(0, limits.errorTextCharsMax),
+      log: topic.slice(0, limits.topicNameCharsMax),
+      ...(group !== undefined && { group: group.slice(0, limits.topicNameCharsMax) }),
+      code: error?.code,
+      reason: error?.message,
+    });
+  }
+}

@@ -1,0 +1,144 @@
+import { decodeConsumeRequest, encodeConsumeResponseAt } from "../api/index.ts";
+import type { ConsumeRequest } from "../api/index.ts";
+import {
+  assert,
+  batchEndOffset,
+  offsetOutOfRange,
+  ProglogError,
+  readBatchHeader,
+  spanErrorOf,
+} from "../base/index.ts";
+import type { RecordCursor, Span } from "../base/index.ts";
+import { cursorIn } from "../compression/index.ts";
+import type { CommitLog } from "./commit-log.ts";
+import { asPlainRun, inflateRun } from "./tails/inflate.ts";
+import { readLargeRecord } from "./tails/large-read.ts";
+import type { Run } from "./tails/page.ts";
+import type { Tails } from "./tails/tails.ts";
+import { isBehind, tailsOf } from "./topics.ts";
+import type { Access } from "./topics.ts";
+
+/** A read request with offsets that a log can have. */
+export interface ReadRequest extends ConsumeRequest {
+  readonly offset: number;
+  readonly minOffset: number | undefined;
+}
+
+/** Rejects offsets above 2^53−1, which are decoded as bigint. Others can still be outside of this log. */
+export function checkOffsets(log: CommitLog, request: ConsumeRequest): ReadRequest {
+  const { offset, minOffset } = request;
+  if (typeof offset === "bigint") throw offsetOutOfRange(offset, log);
+  if (typeof minOffset === "bigint") throw offsetOutOfRange(minOffset, log);
+  return { ...request, offset, minOffset };
+}
+
+/** Waits until the server has the record at `minOffset`. `tailsOf` has made linearizable reads wait. */
+export async function awaitFreshness(
+  tails: Tails,
+  request: ReadRequest,
+  signal: AbortSignal,
+): Promise<void> {
+  if (request.minOffset !== undefined && isBehind(tails.log, request)) {
+    await tails.waitFor(request.minOffset, signal);
+  }
+}
+
+/** Whether the server lacks the record at `minOffset`. */
+export function needsFreshness({ log }: Tails, request: ReadRequest): boolean {
+  return isBehind(log, request);
+}
+
+type Source = Pick<Tails, "log" | "recordReads" | "large">;
+type Encode<T> = (cursor: RecordCursor, term: number) => T;
+/** Runs the function when there is room for its answer. */
+type Turn<T> = (make: () => Promise<T>) => Promise<T>;
+
+/**
+ * Reads and encodes one record. Throws `OFFSET_OUT_OF_RANGE`: below the lowest offset at once;
+ * at or above the high watermark only after a read barrier, because this server may be behind. `turn`
+ * limits only the read itself, so that calls that wait for a record do not block others.
+ */
+export async function readRecord<T>(
+  tails: Source,
+  offset: number,
+  signal: () => AbortSignal,
+  encode: Encode<T>,
+  span?: Span,
+  turn: Turn<T> = (make) => make(),
+): Promise<T> {
+  const { log } = tails;
+  if (offset >= log.highWatermark) await log.readBarrier(signal());
+  return turn(() => readCommitted(tails, offset, signal, encode, span));
+}
+
+async function readCommitted<T>(
+  source: Source,
+  offset: number,
+  signal: () => AbortSignal,
+  encode: Encode<T>,
+  span?: Span,
+): Promise<T> {
+  const { log, recordReads } = source;
+  if (offset < log.lowestOffset || offset >= log.highWatermark) {
+    throw offsetOutOfRange(offset, log);
+  }
+  const cached = log.readCached(offset, 1);
+  const plain = cached === undefined ? undefined : asPlainRun(cached);
+  const encoded = plain && recordOf(plain, offset, encode);
+  if (encoded !== undefined) return encoded;
+  for (let next = offset; next < log.highWatermark;) {
+    const { found, endOffset, isLarge } = await recordReads.run(async () => {
+      const batches = await traced(span, "log.read", () => log.read(next, 1, signal()));
+      const run = await inflateRun(batches.slice(0, 1));
+      const { isLarge = false } = run;
+      const found = isLarge ? undefined : recordOf(run, next, encode);
+      return { found, endOffset: batchEndOffset(batches[0] as Uint8Array), isLarge };
+    });
+    // This may wait long, so it does not hold a place of `recordReads`.
+    const range = { offset: next, endOffset };
+    const record = isLarge ? await readLargeRecord(source, range, encode, signal()) : found;
+    if (record !== undefined) return record;
+    next = endOffset;
+  }
+  throw offsetOutOfRange(offset, log);
+}
+
+/** The first record at or after an offset; undefined if the rest of its batch has none. */
+function recordOf<T>(run: Run, offset: number, encode: Encode<T>): T | undefined {
+  const batch = run.batches[0];
+  assert(batch !== undefined, "a read below the high watermark returns a batch");
+  const cursor = cursorIn(batch, run.inflated?.get(batch));
+  cursor.skipTo(offset);
+  if (!cursor.next()) return undefined;
+  return encode(cursor, readBatchHeader(batch).leaderEpoch);
+}
+
+/** Runs work in a child span if the call is traced. */
+async function traced<T>(span: Span | undefined, name: string, work: () => Promise<T>): Promise<T> {
+  const part = span?.child(name);
+  try {
+    const result = await work();
+    part?.end();
+    return result;
+  } catch (caught) {
+    part?.end(spanErrorOf(ProglogError.from(caught)));
+    throw caught;
+  }
+}
+
+/** Implements Consume: one record. */
+export async function consume(
+  all: Tails,
+  bytes: Buffer,
+  signal: () => AbortSignal,
+  span: Span | undefined,
+  turn?: Turn<Buffer>,
+  access?: Access,
+): Promise<Buffer> {
+  const decoded = decodeConsumeRequest(bytes);
+  const found = tailsOf(all, decoded, access, signal);
+  const tails = found instanceof Promise ? await found : found;
+  const request = checkOffsets(tails.log, decoded);
+  if (needsFreshness(tails, request)) await awaitFreshness(tails, request, signal());
+  return readRecord(tails, request.offset, signal, encodeConsumeResponseAt, span, turn);
+}

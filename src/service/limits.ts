@@ -1,0 +1,84 @@
+export * from "../base/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** Topics in one answer to a client that lists them. */
+export const topicsListedMax = 1_000;
+/** The approximate size of such an answer. */
+export const topicsListedBytesMax: number = 1 * MiB;
+
+/** The buffer of a stream before its source is paused. */
+export const streamBufferBytesMax: number = 1 * MiB;
+/** The time per event loop turn for serving waiting streams. */
+export const tailTurnMs = 2;
+/** Bytes sent to one waiting stream before the next one is served. */
+export const tailServingBytesMax: number = 64 * KiB;
+/** Encoded records cached for other readers, per wire format. */
+export const tailPagesBytesMax: number = 16 * MiB;
+/** Concurrent disk reads for waiting streams. */
+export const tailReadsMax = 8;
+/** The same for calls that request a single record, because each holds a whole batch. */
+export const recordReadsMax = 16;
+/** Streams and calls that wait for new records on one server. */
+export const tailWaitersMax = 100_000;
+/** Concurrent calls and requests of a process, over all connections; further ones are refused. */
+export const callsMax = 200_000;
+/**
+ * The share of the heap for the objects and headers of calls; above it, new ones are refused. They
+ * need about as much memory outside the heap.
+ */
+export const callsHeapShare = 0.4;
+/**
+ * The additional memory for calls of all connections: requests and unsent answers. Limited in
+ * bytes, and as a share of the process's memory and of its heap, because the log needs as much
+ * again, and so does uncollected garbage.
+ */
+export const callersBytesMax: number = 1024 * MiB;
+export const callersMemoryShare = 0.25;
+export const callersHeapShare = 0.375;
+/** A connection with less unread data receives answers even above the memory limit. */
+export const answersBytesMin: number = 64 * KiB;
+/** Such answers per check. A client may read one stream only after data of another. */
+export const answersForcedPerCheck = 8;
+/** The time from a revoked permission to closing a stream whose client does not read. */
+export const revokedLingerMs = 500;
+/** The interval and the timeout of pings on gRPC connections without traffic. */
+export const keepaliveIntervalMs = 30_000;
+export const keepaliveTimeoutMs = 10_000;
+/** The time after SIGTERM until running calls are cancelled. */
+export const drainTimeoutMs = 10_000;
+
+/** Large batches of maximum size that a server holds for its readers. */
+export const largeBatchesMax = 2;
+/** The share of the memory for callers that one large batch, or one large record, waits for. */
+export const largeBatchMeterShare: number = 1 / 3;
+/**
+ * While others wait, a large batch stays in memory for this time, or for this multiple of the time
+ * of its decompression, which limits the share of repeated work.
+ */
+export const largeBatchTurnMs = 1_000;
+export const largeBatchTurnPerLoad = 16;
+/** A large batch that is not read leaves the memory after this time in any case. */
+export const largeBatchIdleMs = 5_000;
+/** The interval at which waiting readers of large batches check the free memory. */
+export const largeBatchCheckMs = 10;
+/**
+ * If no memory became free for this time, one of them continues, and the meter closes the
+ * connections that hold it.
+ */
+export const largeBatchPatienceMs = 10_000;
+
+/** For this many bytes, a search by the times of records relies on neither headers nor clocks. */
+export const searchThoroughBytes: number = 4 * MiB;
+/** It begins at the start of a partition if at most so many records were appended before the time. */
+export const searchLookBackRecordsMax = 10_000;
+/** Records that it looks at in one turn of the event loop. */
+export const searchRecordsPerTurn = 20_000;
+
+/** How far a search for a time looks behind the place where the log found it, and in which steps. */
+export const kafkaSearchBytesMax: number = 64 * MiB;
+export const kafkaSearchStepBytes: number = 256 * KiB;
+
+/** How far the clock of a producer may be ahead, for searches by time. */
+export const kafkaClockAheadMs = 10_000;

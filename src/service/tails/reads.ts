@@ -1,0 +1,93 @@
+import type { CommitLog } from "../commit-log.ts";
+import * as limits from "../limits.ts";
+import type { Run } from "./page.ts";
+import type { Slots } from "./slots.ts";
+
+/** One read from the disk, for all streams at the same offset. */
+export class TailRead {
+  readonly offset: number;
+  run: Run | undefined;
+  error: unknown;
+  /** `erasures` of the log when the read began. */
+  erasures: number | undefined;
+  /** Streams that have not processed the result yet. */
+  readonly waiting: Set<TailReader> = new Set<TailReader>();
+
+  constructor(offset: number) {
+    this.offset = offset;
+  }
+}
+
+/** Prepares batches for their readers. Only readers of records need them decompressed. */
+type RunOf = (batches: readonly Uint8Array[]) => Run | Promise<Run>;
+
+export interface TailReader {
+  /** The result is available. The reader calls `TailReads.release` in its next turn. */
+  onRead(): void;
+}
+
+/**
+ * Reads records that are not in memory for the streams that follow the log. At most
+ * `limits.tailReadsMax` reads hold memory at a time. A read releases its place when all of its
+ * streams have processed the result. Each stream does so before it starts another read, so all of
+ * them make progress.
+ */
+export class TailReads {
+  readonly #log: CommitLog;
+  readonly #byOffset = new Map<number, TailRead>();
+  readonly #queue: TailRead[] = [];
+  readonly #slots: Slots;
+  readonly #runOf: RunOf;
+  readonly #retry = (): void => this.#next();
+
+  constructor(log: CommitLog, slots: Slots, runOf: RunOf) {
+    this.#runOf = runOf;
+    this.#log = log;
+    this.#slots = slots;
+  }
+
+  start(offset: number, reader: TailReader): TailRead {
+    let read = this.#byOffset.get(offset);
+    if (read === undefined) {
+      read = new TailRead(offset);
+      this.#byOffset.set(offset, read);
+      this.#queue.push(read);
+    }
+    read.waiting.add(reader);
+    this.#next();
+    return read;
+  }
+
+  /** The reader has processed the result, or is closed. */
+  release(read: TailRead, reader: TailReader): void {
+    if (!read.waiting.delete(reader) || read.waiting.size > 0) return;
+    const finished = this.#byOffset.get(read.offset) !== read;
+    if (finished) this.#slots.release();
+  }
+
+  #next(): void {
+    for (let read = this.#queue[0]; read !== undefined; read = this.#queue[0]) {
+      if (read.waiting.size === 0) this.#byOffset.delete(read.offset);
+      else if (this.#slots.take(this.#retry)) void this.#perform(read);
+      else return;
+      this.#queue.shift();
+    }
+  }
+
+  async #perform(read: TailRead): Promise<void> {
+    read.erasures = this.#log.erasures;
+    try {
+      const batches = await this.#log.read(read.offset, limits.readChunkBytes);
+      read.run = await this.#runOf(batches);
+    } catch (error) {
+      read.error = error;
+    }
+    // A later reader at the same offset starts a new read.
+    this.#byOffset.delete(read.offset);
+    if (read.waiting.size === 0) {
+      this.#slots.release();
+      return;
+    }
+    for (const reader of read.waiting) reader.onRead();
+  }
+}

@@ -1,0 +1,365 @@
+/**
+ * Msgpack as used by memberlist and Serf. Go encodes byte slices and strings in the same way, so
+ * raw values remain bytes until a field requires text. Structs are maps with Go's field names;
+ * unknown fields are skipped, and missing or nil ones are zero.
+ *
+ * Values are written in the old format, which both codecs of the peers can read (raw with 5, 16 and
+ * 32 bits, unsigned integers). str8, bin, signed integers and floats are also accepted. Source:
+ * msgpack's specification.
+ */
+import { isUtf8 } from "node:buffer";
+import * as limits from "../limits.ts";
+
+export type Value = null | boolean | number | bigint | Uint8Array | readonly Value[] | ValueMap;
+export type ValueMap = ReadonlyMap<string, Value>;
+
+export type Encodable =
+  | null
+  | boolean
+  | number
+  | string
+  | Uint8Array
+  | readonly Encodable[]
+  | ReadonlyMap<string, Encodable>
+  | { readonly [field: string]: Encodable };
+
+/** The maximum nesting depth. Valid messages have at most 4. */
+const DEPTH_MAX = 8;
+const TWO_TO_32 = 4_294_967_296;
+const TWO_TO_63: number = 2 ** 63;
+
+/**
+ * Reads consecutive values and tracks the position, because a stream contains several values and
+ * then raw bytes.
+ */
+export class MsgpackReader {
+  readonly #bytes: Buffer;
+  at: number;
+  /** `more`: the bytes end within a value. `bad`: the bytes are invalid, whatever follows. */
+  state: "ok" | "more" | "bad" = "ok";
+  #values = 0;
+
+  constructor(bytes: Uint8Array, at = 0) {
+    this.#bytes = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    this.at = at;
+  }
+
+  /** Reads the next value; null if `state` is not `ok`. Raw values are views of the input. */
+  value(depth = 0): Value {
+    // A value of one byte can need sixteen bytes of memory.
+    this.#values += 1;
+    if (depth > DEPTH_MAX || this.#values > limits.gossipValuesMax) return this.#fail("bad");
+    const head = this.#uint(1);
+    if (head < 0x80) return head;
+    if (head < 0x90) return this.#map(head & 0x0f, depth);
+    if (head < 0xa0) return this.#array(head & 0x0f, depth);
+    if (head < 0xc0) return this.#raw(head & 0x1f);
+    if (head >= 0xe0) return head - 0x100;
+    return this.#long(head, depth);
+  }
+
+  #long(head: number, depth: number): Value {
+    switch (head) {
+      case 0xc2:
+      case 0xc3:
+        return head === 0xc3;
+      case 0xc4:
+      case 0xc5:
+      case 0xc6:
+        return this.#raw(this.#uint(1 << (head - 0xc4)));
+      case 0xca:
+        return this.#number(4, (at) => this.#bytes.readFloatBE(at));
+      case 0xcb:
+        return this.#number(8, (at) => this.#bytes.readDoubleBE(at));
+      case 0xcc:
+      case 0xcd:
+      case 0xce:
+        return this.#uint(1 << (head - 0xcc));
+      case 0xcf:
+        return small(this.#number(8, (at) => this.#bytes.readBigUInt64BE(at)));
+      case 0xd0:
+      case 0xd1:
+      case 0xd2: {
+        const size = 1 << (head - 0xd0);
+        return this.#number(size, (at) => this.#bytes.readIntBE(at, size));
+      }
+      case 0xd3:
+        return small(this.#number(8, (at) => this.#bytes.readBigInt64BE(at)));
+      case 0xd9:
+      case 0xda:
+      case 0xdb:
+        return this.#raw(this.#uint(1 << (head - 0xd9)));
+      case 0xdc:
+      case 0xdd:
+        return this.#array(this.#uint(2 << (head - 0xdc)), depth);
+      case 0xde:
+      case 0xdf:
+        return this.#map(this.#uint(2 << (head - 0xde)), depth);
+      // 0xc0 is nil. 0xc1 and extensions do not occur in messages.
+      default:
+        return head === 0xc0 ? null : this.#fail("bad");
+    }
+  }
+
+  #number<T extends number | bigint>(size: number, read: (at: number) => T): T | 0 {
+    if (this.#bytes.length - this.at < size) {
+      this.#fail("more");
+      return 0;
+    }
+    const number = read(this.at);
+    this.at += size;
+    return number;
+  }
+
+  #uint(size: number): number {
+    return this.#number(size, (at) => this.#bytes.readUIntBE(at, size));
+  }
+
+  #raw(length: number): Value {
+    if (this.state !== "ok") return null;
+    if (this.#bytes.length - this.at < length) return this.#fail("more");
+    this.at += length;
+    return this.#bytes.subarray(this.at - length, this.at);
+  }
+
+  /**
+   * Does not allocate memory for the claimed count, but grows with the elements, each of which has
+   * at least one byte.
+   */
+  #array(count: number, depth: number): Value {
+    const values: Value[] = [];
+    for (let i = 0; i < count && this.state === "ok"; i++) values.push(this.value(depth + 1));
+    return values;
+  }
+
+  #map(count: number, depth: number): Value {
+    const values = new Map<string, Value>();
+    for (let i = 0; i < count && this.state === "ok"; i++) {
+      const key = this.value(depth + 1);
+      const name = key instanceof Uint8Array ? textOf(key) : undefined;
+      // If the bytes ended within the key, `state` is already "more" and stays so.
+      if (name === undefined) return this.#fail("bad");
+      values.set(name, this.value(depth + 1));
+    }
+    return values;
+  }
+
+  #fail(state: "more" | "bad"): null {
+    if (this.state === "ok") this.state = state;
+    return null;
+  }
+}
+
+/** Converts to a number if it is exact. */
+function small(value: bigint | 0): number | bigint {
+  const number = Number(value);
+  return Number.isSafeInteger(number) ? number : value;
+}
+
+/** Decodes UTF-8; undefined if it is invalid, because a name must be identical on all members. */
+export function textOf(bytes: Uint8Array): string | undefined {
+  const { buffer, byteOffset, byteLength } = bytes;
+  return isUtf8(bytes) ? Buffer.from(buffer, byteOffset, byteLength).toString("utf8") : undefined;
+}
+
+/** Decodes a single value; undefined if it is invalid, incomplete or followed by other bytes. */
+export function decodeValue(bytes: Uint8Array, at = 0): Value | undefined {
+  const reader = new MsgpackReader(bytes, at);
+  const value = reader.value();
+  return reader.state === "ok" && reader.at === bytes.length ? value : undefined;
+}
+
+/**
+ * Typed access to the fields of a struct. `isValid()` returns false after a field had another type.
+ */
+export class Fields {
+  readonly #map: ValueMap;
+  #isValid: boolean;
+
+  constructor(value: Value | undefined) {
+    const isMap = value instanceof Map;
+    this.#map = isMap ? value : new Map<string, Value>();
+    this.#isValid = isMap;
+  }
+
+  /** Whether all fields read so far had the requested type or were missing. */
+  isValid(): boolean {
+    return this.#isValid;
+  }
+
+  has(name: string): boolean {
+    return (this.#map.get(name) ?? null) !== null;
+  }
+
+  text(name: string): string {
+    const value = this.#map.get(name) ?? null;
+    if (value === null) return "";
+    const text = value instanceof Uint8Array ? textOf(value) : undefined;
+    return text ?? this.#wrong("");
+  }
+
+  bytes(name: string): Uint8Array {
+    const value = this.#map.get(name) ?? null;
+    if (value === null) return new Uint8Array(0);
+    if (value instanceof Uint8Array) return value;
+    // Some codecs write a Go []uint8 as an array of integers.
+    const isBytes = Array.isArray(value) && value.every(isByte);
+    return isBytes ? Uint8Array.from(value) : this.#wrong(new Uint8Array(0));
+  }
+
+  /**
+   * Like `bytes`, but copied, so that a stored value does not keep the whole packet or stream in
+   * memory.
+   */
+  ownBytes(name: string): Uint8Array {
+    return Uint8Array.from(this.bytes(name));
+  }
+
+  /** An integer from 0 to `max`. */
+  uint(name: string, max: number = Number.MAX_SAFE_INTEGER): number {
+    const value = this.#map.get(name) ?? 0;
+    const isUint = typeof value === "number" && Number.isSafeInteger(value);
+    return isUint && value >= 0 && value <= max ? value : this.#wrong(0);
+  }
+
+  /** A 64-bit number, rounded to a double. Used for durations, which peers may choose freely. */
+  number(name: string): number {
+    const value = this.#map.get(name) ?? 0;
+    const isNumber = typeof value === "number" || typeof value === "bigint";
+    // A forwarded value must be encodable again, so infinite floats and NaN are refused.
+    const isWritable = isNumber && Math.abs(Number(value)) <= TWO_TO_63;
+    return isWritable ? Number(value) : this.#wrong(0);
+  }
+
+  flag(name: string): boolean {
+    const value = this.#map.get(name) ?? false;
+    return typeof value === "boolean" ? value : this.#wrong(false);
+  }
+
+  list(name: string): readonly Value[] {
+    const value = this.#map.get(name) ?? [];
+    return Array.isArray(value) ? (value as readonly Value[]) : this.#wrong([]);
+  }
+
+  texts(name: string): string[] {
+    return this.list(name).map((value) => {
+      const text = value instanceof Uint8Array ? textOf(value) : undefined;
+      return text ?? this.#wrong("");
+    });
+  }
+
+  map(name: string): ValueMap {
+    const value = this.#map.get(name) ?? null;
+    if (value === null) return new Map();
+    return value instanceof Map ? value : this.#wrong(new Map());
+  }
+
+  /** A nested struct. */
+  struct(name: string): Fields {
+    const fields = new Fields(this.#map.get(name));
+    if (!fields.isValid()) this.#isValid = false;
+    return fields;
+  }
+
+  #wrong<T>(zero: T): T {
+    this.#isValid = false;
+    return zero;
+  }
+}
+
+function isByte(value: Value): value is number {
+  return typeof value === "number" && Number.isInteger(value) && value >= 0 && value < 256;
+}
+
+export function encodeValue(value: Encodable): Uint8Array {
+  const writer = new Writer();
+  writer.value(value);
+  return writer.bytes();
+}
+
+class Writer {
+  #buffer = Buffer.allocUnsafe(256);
+  #length = 0;
+
+  bytes(): Uint8Array {
+    return Uint8Array.prototype.slice.call(this.#buffer, 0, this.#length);
+  }
+
+  value(value: Encodable): void {
+    if (value === null) this.#head(0xc0);
+    else if (typeof value === "boolean") this.#head(value ? 0xc3 : 0xc2);
+    else if (typeof value === "number") this.#integer(value);
+    else if (typeof value === "string") this.#raw(Buffer.from(value, "utf8"));
+    else if (value instanceof Uint8Array) this.#raw(value);
+    else if (isList(value)) this.#array(value);
+    else this.#map(value instanceof Map ? [...value] : Object.entries(value));
+  }
+
+  #integer(value: number): void {
+    if (value < 0) this.#signed(value);
+    else if (value < 0x80) this.#head(value);
+    else if (value < 0x100) this.#head(0xcc, value, 1);
+    else if (value < 0x1_0000) this.#head(0xcd, value, 2);
+    else if (value < TWO_TO_32) this.#head(0xce, value, 4);
+    else {
+      const at = this.#head(0xcf, 0, 8);
+      this.#buffer.writeBigUInt64BE(BigInt(value), at + 1);
+    }
+  }
+
+  #signed(value: number): void {
+    const at = this.#head(0xd3, 0, 8);
+    this.#buffer.writeBigInt64BE(BigInt(value), at + 1);
+  }
+
+  #raw(bytes: Uint8Array): void {
+    const { length } = bytes;
+    if (length < 32) this.#head(0xa0 | length);
+    else if (length < 0x1_0000) this.#head(0xda, length, 2);
+    else this.#head(0xdb, length, 4);
+    this.#reserve(length);
+    this.#buffer.set(bytes, this.#length);
+    this.#length += length;
+  }
+
+  #array(values: readonly Encodable[]): void {
+    const { length } = values;
+    if (length < 16) this.#head(0x90 | length);
+    else if (length < 0x1_0000) this.#head(0xdc, length, 2);
+    else this.#head(0xdd, length, 4);
+    for (const value of values) this.value(value);
+  }
+
+  #map(entries: readonly (readonly [string, Encodable])[]): void {
+    const { length } = entries;
+    if (length < 16) this.#head(0x80 | length);
+    else if (length < 0x1_0000) this.#head(0xde, length, 2);
+    else this.#head(0xdf, length, 4);
+    for (const [key, value] of entries) {
+      this.#raw(Buffer.from(key, "utf8"));
+      this.value(value);
+    }
+  }
+
+  /** Writes a first byte and an unsigned number. Returns their position. */
+  #head(first: number, number = 0, size = 0): number {
+    const at = this.#length;
+    this.#reserve(1 + size);
+    this.#buffer[at] = first;
+    if (size > 0 && size <= 4) this.#buffer.writeUIntBE(number, at + 1, size);
+    this.#length += 1 + size;
+    return at;
+  }
+
+  #reserve(bytes: number): void {
+    const needed = this.#length + bytes;
+    if (needed <= this.#buffer.length) return;
+    const larger = Buffer.allocUnsafe(Math.max(needed, 2 * this.#buffer.length));
+    this.#buffer.copy(larger, 0, 0, this.#length);
+    this.#buffer = larger;
+  }
+}
+
+function isList(value: object): value is readonly Encodable[] {
+  return Array.isArray(value);
+}

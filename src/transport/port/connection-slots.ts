@@ -1,0 +1,67 @@
+import type { Socket } from "node:net";
+import * as limits from "../limits.ts";
+
+/**
+ * Counts the accepted connections on all ports of a process. The system limits the number of file
+ * descriptors (`ulimit -n`), and the log needs some of them.
+ */
+export class ConnectionSlots {
+  /** The maximum number of client connections. */
+  readonly max: number;
+  readonly #idleClosers = new Set<() => void>();
+  #taken = 0;
+
+  /** `descriptorsMax` is the process's limit; undefined if there is none. */
+  constructor(descriptorsMax: number | undefined) {
+    const others = Math.min(limits.otherDescriptors, (descriptorsMax ?? Infinity) / 2);
+    this.max = Math.floor((descriptorsMax ?? Infinity) - others);
+  }
+
+  /** Whether there are more connections than clients may have. */
+  get isFull(): boolean {
+    return this.#taken > this.max;
+  }
+
+  /**
+   * Registers a function that closes unused connections. It is called when a new connection finds
+   * no free slot.
+   */
+  onFull(closeIdle: () => void): () => void {
+    this.#idleClosers.add(closeIdle);
+    return () => this.#idleClosers.delete(closeIdle);
+  }
+
+  /** Counts a connection until it is closed. Returns false if there is no slot. */
+  take(socket: Socket): boolean {
+    if (this.#taken >= this.max) for (const closeIdle of this.#idleClosers) closeIdle();
+    if (this.#taken >= this.max + limits.connectionsOverMax) return false;
+    this.#taken += 1;
+    socket.once("close", () => (this.#taken -= 1));
+    return true;
+  }
+}
+
+let shared: ConnectionSlots | undefined;
+
+/** The slots of this process. */
+export function processSlots(): ConnectionSlots {
+  return (shared ??= new ConnectionSlots(descriptorsMax()));
+}
+
+/** The soft limit. Node raises it to the hard limit at startup. */
+function descriptorsMax(): number | undefined {
+  // Node's types do not include this property yet.
+  const report = process.report as NodeJS.ProcessReport & { excludeNetwork: boolean };
+  // Otherwise the report resolves the host name of every peer.
+  const { excludeNetwork } = report;
+  report.excludeNetwork = true;
+  try {
+    const { userLimits } = report.getReport() as {
+      readonly userLimits?: { readonly open_files?: { readonly soft: number | "unlimited" } };
+    };
+    const soft = userLimits?.open_files?.soft;
+    return typeof soft === "number" ? soft : undefined;
+  } finally {
+    report.excludeNetwork = excludeNetwork;
+  }
+}

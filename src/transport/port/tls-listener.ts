@@ -1,0 +1,87 @@
+import { constants } from "node:crypto";
+import type { Socket } from "node:net";
+import { createSecureContext, createServer } from "node:tls";
+import type { SecureContext, SecureContextOptions, Server, TLSSocket } from "node:tls";
+import * as limits from "../limits.ts";
+import { tlsRefusal } from "./tls-refusal.ts";
+import type { Refusal } from "./tls-refusal.ts";
+
+/** The server name (SNI) that peers send to get the certificate for peers. */
+export const PEER_SERVER_NAME = "peer.proglog";
+
+export interface TlsListenerOptions {
+  /** The server's certificate and the trusted authorities: `cert`, `key`, `ca`. */
+  readonly context: SecureContextOptions;
+  /** Clients must present a certificate that is signed by `ca`. */
+  readonly asksForCertificate: boolean;
+  /** Clients without a certificate are accepted too, because they authenticate in another way. */
+  readonly isCertificateOptional?: boolean | undefined;
+  /** The certificates for connections from peers. Default: `context`. */
+  readonly peerContext?: (() => SecureContextOptions) | undefined;
+}
+
+export interface TlsEvents {
+  /** The ALPN names of the supported protocols, in order of preference. */
+  readonly names: readonly string[];
+  readonly onSecure: (socket: TLSSocket) => void;
+  readonly onRefused: (refusal: Refusal) => void;
+}
+
+const FIXED: SecureContextOptions = {
+  minVersion: "TLSv1.3",
+  // A resumed session would skip the verification of the client's certificate, which may have
+  // expired or lost its trusted authority.
+  secureOptions: constants.SSL_OP_NO_TICKET,
+};
+
+/**
+ * Performs the TLS handshakes of a port and returns connections that are encrypted and verified.
+ */
+export class TlsListener {
+  readonly #server: Server;
+  readonly #peerContext: (() => SecureContextOptions) | undefined;
+  /** The cached context with its options. */
+  #peer: { readonly of: SecureContextOptions; readonly context: SecureContext } | undefined;
+
+  constructor(options: TlsListenerOptions, events: TlsEvents) {
+    this.#peerContext = options.peerContext;
+    this.#server = createServer({
+      ...FIXED,
+      ...options.context,
+      requestCert: options.asksForCertificate,
+      rejectUnauthorized: options.asksForCertificate && options.isCertificateOptional !== true,
+      handshakeTimeout: limits.handshakeTimeoutMs,
+      ALPNCallback: ({ protocols }) => events.names.find((name) => protocols.includes(name)),
+      SNICallback: (name, callback) => callback(null, this.#contextFor(name)),
+    });
+    const refuse = (error: Error, socket: TLSSocket): void => {
+      socket.destroy();
+      events.onRefused(tlsRefusal(error, socket));
+    };
+    this.#server.on("secureConnection", (socket) => {
+      // Node verifies an optional certificate, and leaves the decision to the server.
+      const isWrong = !socket.authorized && socket.getPeerX509Certificate() !== undefined;
+      if (options.asksForCertificate && isWrong) refuse(socket.authorizationError, socket);
+      else events.onSecure(socket);
+    });
+    this.#server.on("tlsClientError", refuse);
+  }
+
+  take(socket: Socket): void {
+    this.#server.emit("connection", socket);
+  }
+
+  /** Sets the certificates for new handshakes. */
+  renew(context: SecureContextOptions): void {
+    this.#server.setSecureContext({ ...FIXED, ...context });
+  }
+
+  #contextFor(name: string): SecureContext | undefined {
+    const of = name === PEER_SERVER_NAME ? this.#peerContext?.() : undefined;
+    if (of === undefined) return undefined;
+    if (this.#peer?.of !== of) {
+      this.#peer = { of, context: createSecureContext({ ...FIXED, ...of }) };
+    }
+    return this.#peer.context;
+  }
+}

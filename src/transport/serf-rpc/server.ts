@@ -1,0 +1,95 @@
+import { once } from "node:events";
+import { createServer } from "node:net";
+import type { AddressInfo, Server, Socket } from "node:net";
+import { ProglogError, systemClock } from "../../base/index.ts";
+import type { Clock } from "../../base/index.ts";
+import * as limits from "../limits.ts";
+import { bindError, formatIp, isLoopbackIp, resolveHost } from "../port/address.ts";
+import { IpcConnection } from "./connection.ts";
+import type { IpcLog } from "./log.ts";
+import type { IpcMembership } from "./port.ts";
+
+export interface IpcServerOptions {
+  /** Must be a loopback address, because the protocol is not encrypted. */
+  readonly host: string;
+  /** 0 for any free port. */
+  readonly port: number;
+  /** The token that clients must send. If undefined or empty, none is required. */
+  readonly authKey?: string | undefined;
+  readonly membership: IpcMembership;
+  /**
+   * The action of `serf leave`; resolves when the gossip is left. Default: only leaves the gossip.
+   */
+  readonly leave?: (() => Promise<void>) | undefined;
+  readonly log: IpcLog;
+  readonly clock?: Clock | undefined;
+}
+
+/**
+ * The server for `serf members -rpc-addr` and similar commands, with version 1 of the RPC protocol
+ * of Serf's agent. Source: Serf, cmd/serf/command/agent/ipc.go, and the page "RPC Protocol" in its
+ * documentation.
+ */
+export class IpcServer implements AsyncDisposable {
+  readonly #server: Server;
+  readonly #options: IpcServerOptions;
+  readonly #connections = new Set<IpcConnection>();
+
+  /**
+   * Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if the address is not loopback or not available.
+   */
+  static async listen(options: IpcServerOptions): Promise<IpcServer> {
+    const [ip = new Uint8Array(4)] = await resolveHost(options.host).catch(() => []);
+    if (!isLoopbackIp(ip)) {
+      const sentence = `Serf's RPC cannot listen on ${options.host}: it is not encrypted, so it needs a loopback address`;
+      throw new ProglogError("CONFIGURATION", sentence);
+    }
+    const server = createServer();
+    server.listen({ host: options.host, port: options.port });
+    try {
+      await once(server, "listening");
+    } catch (cause) {
+      throw bindError(formatIp(ip), options.port, cause, "Serf's RPC");
+    }
+    return new IpcServer(server, options);
+  }
+
+  private constructor(server: Server, options: IpcServerOptions) {
+    this.#server = server;
+    this.#options = options;
+    server.on("connection", (socket) => this.#accept(socket));
+    // Without a free file descriptor, a connection cannot be accepted; later ones may be.
+    server.on("error", () => undefined);
+  }
+
+  get port(): number {
+    return (this.#server.address() as AddressInfo).port;
+  }
+
+  /** Running requests get a short time to finish. */
+  async close(): Promise<void> {
+    const closed = once(this.#server, "close");
+    this.#server.close();
+    for (const connection of this.#connections) connection.close();
+    await closed;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  #accept(socket: Socket): void {
+    socket.on("error", () => socket.destroy());
+    if (this.#connections.size >= limits.ipcConnectionsMax) {
+      this.#options.log.count("ipc_connections_refused_total");
+      socket.destroy();
+      return;
+    }
+    const { membership, log, authKey = "", clock = systemClock } = this.#options;
+    const { leave = () => membership.leave() } = this.#options;
+    const connection = new IpcConnection(socket, { membership, log, leave, authKey, clock });
+    this.#connections.add(connection);
+    socket.on("close", () => this.#connections.delete(connection));
+    connection.start();
+  }
+}

@@ -1,0 +1,83 @@
+/** The structure of the repository: allowed imports between folders, and a few rules of style. */
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+
+import { readSources, type Source } from "../support/sources.ts";
+import { findCycles, findLayerViolations } from "./layer-rules.ts";
+import { findClosedFolders, findStyleViolations } from "./style-rules.ts";
+
+const src = readSources("src");
+const sim = readSources("sim");
+const around = ["test", "bench", "scripts"].flatMap((folder) => readSources(folder));
+
+describe("the repository", () => {
+  test("imports follow the table of layers, and use index.ts", () => {
+    assert.deepEqual(findLayerViolations([...src, ...sim]), []);
+  });
+
+  test("there are no import cycles", () => {
+    assert.deepEqual(findCycles([...src, ...sim]), []);
+  });
+
+  test("the rules of style are followed", () => {
+    assert.deepEqual(findStyleViolations([...src, ...sim, ...around]), []);
+  });
+
+  test("each folder has an index.ts", () => {
+    assert.deepEqual(findClosedFolders(src), []);
+  });
+});
+
+describe("the rules detect violations", () => {
+  const source = (path: string, text: string): Source => ({
+    path,
+    text,
+    imports: [...text.matchAll(/from "(.+?)"/g)].map((match) => match[1] ?? ""),
+  });
+
+  const layers: readonly [path: string, text: string, found: RegExp][] = [
+    ["src/base/a.ts", 'import { join } from "node:path"', /no node: import/],
+    ["src/base/a.ts", 'import { x } from "../log/index.ts"', /may not import "log"/],
+    ["src/browser/a.ts", 'import { join } from "node:path"', /no node: import/],
+    ["src/raft/a.ts", 'import { x } from "../log/index.ts"', /may not import "log"/],
+    ["src/service/a.ts", 'export { x } from "../api/status.ts"', /through its index.ts/],
+    ["src/agent/a.ts", 'import type { X } from "../client/index.ts"', /may not import "client"/],
+    ["src/log/a.ts", 'import { x } from "../../test/x.ts"', /may not import "test"/],
+    ["src/extra/a.ts", "", /not a layer/],
+    ["sim/a.ts", 'import { x } from "../src/service/index.ts"', /may not import "service"/],
+  ];
+  for (const [path, text, found] of layers) {
+    test(`${path}: ${text}`, () => {
+      assert.match(findLayerViolations([source(path, text)]).join("\n"), found);
+    });
+  }
+
+  test("a cycle of three files", () => {
+    const a = source("src/log/a.ts", 'import { b } from "./b.ts"');
+    const b = source("src/log/b.ts", 'import type { C } from "./deep/c.ts"');
+    const c = source("src/log/deep/c.ts", 'export { a } from "../a.ts"');
+    assert.deepEqual(findCycles([a, b, c]), [
+      "src/log/a.ts → src/log/b.ts → src/log/deep/c.ts → src/log/a.ts",
+    ]);
+  });
+
+  const styles: readonly [path: string, text: string, found: RegExp][] = [
+    ["src/log/a.ts", "\n".repeat(801), /801 lines/],
+    ["src/log/a.ts", ["// TO", "DO: later"].join(""), /reminder is left in line 1/],
+    ["src/log/a.ts", 'import { x } from "./b"', /without its suffix/],
+    ["src/log/a.ts", "export default 1;", /default export/],
+    ["src/log/a.ts", "export { x as default };", /default export/],
+    ["src/log/a.test.ts", "beforeEach(() => {});", /hook outside a describe/],
+    ["src/log/a.ts", 'observer.log("warn", "disk_full", {})', /name of an event/],
+    ["src/log/index.ts", 'export { x } from "./x.ts"', /opens with a chapter/],
+  ];
+  for (const [path, text, found] of styles) {
+    test(`${path}: ${text.trim() || "a long file"}`, () => {
+      assert.match(findStyleViolations([source(path, text)]).join("\n"), found);
+    });
+  }
+
+  test("a folder without an index.ts", () => {
+    assert.deepEqual(findClosedFolders([source("src/log/a.ts", "")]), ["src/log"]);
+  });
+});

@@ -1,0 +1,146 @@
+/** An application of Kafka Streams on three servers, whose instances and servers are killed. */
+import assert from "node:assert/strict";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import kafkajs from "kafkajs";
+import type { Admin } from "kafkajs";
+import { proglog } from "../../support/agent.ts";
+import { ClusterProcesses } from "../../support/cluster.ts";
+import { classPath, TOOLS } from "./install.ts";
+import { JavaProcess, withOutput } from "./java.ts";
+import { until } from "./until.ts";
+
+const GROUP = "word-count";
+/** The topics that the application creates for itself. */
+const REPARTITION = "word-count-words-repartition";
+const CHANGELOG = "word-count-totals-changelog";
+const PARTITIONS = 4;
+
+const WORDS = 50;
+const LINES_PER_ROUND = 400;
+const WORDS_PER_LINE = 5;
+
+export interface WordCounts {
+  readonly kills: number;
+  readonly words: number;
+}
+
+/**
+ * In each round, an instance is killed, and then the leader of the servers while lines are counted. Every
+ * total must be exact. Kafka Streams promises that only if a killed instance has committed all that it
+ * has read, so the lines before it are counted first.
+ */
+export async function countWords(folder: string, rounds: number): Promise<WordCounts> {
+  const path = await classPath(TOOLS);
+  await using cluster = await ClusterProcesses.start({
+    folder: join(folder, "servers"),
+    hasKafka: true,
+  });
+  const [address = ""] = cluster.addresses;
+  await proglog(address, "topic", "create", "lines", "--partitions", `${PARTITIONS}`);
+  await proglog(address, "topic", "create", "counts");
+  const instance = (name: string): JavaProcess => {
+    const own = join(folder, name);
+    mkdirSync(own);
+    const args = [cluster.kafkaAddresses, join(own, "state")];
+    return new JavaProcess({ classPath: path, main: "WordCount", args, folder: own });
+  };
+  const { Kafka, logLevel } = kafkajs;
+  const brokers = cluster.kafkaAddresses.split(",");
+  const kafka = new Kafka({ brokers, logLevel: logLevel.NOTHING });
+  const admin = kafka.admin();
+  const producer = kafka.producer({ idempotent: true });
+  await Promise.all([admin.connect(), producer.connect()]);
+  const totals = new Map<string, number>();
+  let line = 0;
+
+  /** Writes lines, runs `then`, and checks all totals when the lines are counted. */
+  const count = async (then?: () => Promise<unknown>): Promise<void> => {
+    const messages = Array.from({ length: LINES_PER_ROUND }, () => {
+      line += 1;
+      const words = Array.from(
+        { length: WORDS_PER_LINE },
+        (_, at) => `w${(line * (at + 1)) % WORDS}`,
+      );
+      for (const word of words) totals.set(word, (totals.get(word) ?? 0) + 1);
+      return { value: words.join(" ") };
+    });
+    await producer.send({ topic: "lines", messages });
+    await then?.();
+    await until("all lines are read", () => isCommitted(admin, "lines"));
+    await until("all words are counted", () => isCommitted(admin, REPARTITION));
+    assert.deepEqual(await readCounts(cluster), new Map([...totals].sort()));
+  };
+  const untilBoth = (): Promise<true> =>
+    until("both instances take part", async () => {
+      const [group] = (await admin.describeGroups([GROUP])).groups;
+      return (group?.state === "Stable" && group.members.length === 2) || undefined;
+    });
+
+  await using first = instance("first");
+  await using second = instance("second");
+  const run = async (): Promise<void> => {
+    await untilBoth();
+    await count();
+    for (let round = 0; round < rounds; round++) {
+      const killed = round % 2 === 0 ? first : second;
+      await killed.end("SIGKILL");
+      await count();
+      killed.start();
+      await untilBoth();
+      await count();
+      const leader = await cluster.leader();
+      await count(() => cluster.end(leader, "SIGKILL"));
+      await cluster.run(leader);
+    }
+    await checkInternalTopics(admin);
+  };
+  try {
+    await withOutput([first, second], run);
+    return { kills: 2 * rounds, words: line * WORDS_PER_LINE };
+  } finally {
+    await Promise.all([admin.disconnect(), producer.disconnect()]);
+  }
+}
+
+/** Whether the application has committed everything that the topic has. */
+async function isCommitted(admin: Admin, topic: string): Promise<true | undefined> {
+  const ends = await admin.fetchTopicOffsets(topic);
+  const [committed] = await admin.fetchOffsets({ groupId: GROUP, topics: [topic] });
+  const isAll = ends.every(({ partition, offset }) => {
+    const own = committed?.partitions.find((each) => each.partition === partition);
+    return offset === "0" || own?.offset === offset;
+  });
+  return isAll || undefined;
+}
+
+/** The last count of each word. */
+async function readCounts(cluster: ClusterProcesses): Promise<Map<string, number>> {
+  await using client = cluster.only(await cluster.leader());
+  const counts = new Map<string, number>();
+  for await (const record of client.topic("counts").records({ consistency: "linearizable" })) {
+    counts.set(Buffer.from(record.key ?? []).toString(), Number(record.text()));
+  }
+  return new Map([...counts].sort());
+}
+
+async function checkInternalTopics(admin: Admin): Promise<void> {
+  const { topics } = await admin.fetchTopicMetadata({ topics: [REPARTITION, CHANGELOG] });
+  for (const { name, partitions } of topics) assert.equal(partitions.length, PARTITIONS, name);
+  const resources = [
+    {
+      type: kafkajs.ConfigResourceTypes.TOPIC,
+      name: CHANGELOG,
+      configNames: ["cleanup.policy"],
+    },
+  ];
+  const { resources: described } = await admin.describeConfigs({
+    resources,
+    includeSynonyms: false,
+  });
+  assert.equal(described[0]?.configEntries[0]?.configValue, "compact");
+  await until("counted words are deleted", async () => {
+    const offsets = await admin.fetchTopicOffsets(REPARTITION);
+    return offsets.every(({ low, high }) => low === high) || undefined;
+  });
+}

@@ -1,0 +1,97 @@
+import assert from "node:assert/strict";
+import { fork, type ChildProcess } from "node:child_process";
+import { once } from "node:events";
+import { join } from "node:path";
+import { installOffline } from "../../support/package.ts";
+import { cleanEnvironment } from "../../support/program.ts";
+import { root } from "../../support/root.ts";
+import { Acks } from "../support/acks.ts";
+import { MAIN } from "../support/agent.ts";
+import type { ClusterProcesses } from "../support/cluster.ts";
+
+/** The compiled programs of a version. */
+export interface Version {
+  /** The command line. */
+  readonly main: string;
+  /** The module with the client. */
+  readonly client: string;
+}
+
+export const PRESENT: Version = { main: MAIN, client: join(root, "dist", "client", "index.js") };
+
+/**
+ * Installs a release in a folder. To start its servers, pass `main` to `AgentProcess`, to
+ * `ClusterProcesses.start`, or to `install` for one server of a cluster.
+ */
+export function installRelease(folder: string, version: "0.1.0" | "0.2.0"): Version {
+  installOffline(folder, join(root, "test", "fixtures", `release-${version}`, "package.tar.gz"));
+  const dist = join(folder, "node_modules", "proglog", "dist");
+  return { main: join(dist, "cli", "main.js"), client: join(dist, "client", "index.js") };
+}
+
+/** Installs a version on one server after another, on the leader last. Clients make progress around each step. */
+export async function replaceAll(
+  cluster: ClusterProcesses,
+  version: Version,
+  progress: () => Promise<unknown>,
+  check: (at: number, rest: readonly number[]) => Promise<void> | void = () => undefined,
+): Promise<void> {
+  const leader = await cluster.leader();
+  const rest = [...[...cluster.addresses.keys()].filter((at) => at !== leader), leader];
+  for (let at = rest.shift(); at !== undefined; at = rest.shift()) {
+    await progress();
+    assert.equal(await cluster.end(at, "SIGTERM"), 0);
+    cluster.install(at, version.main);
+    await cluster.run(at);
+    await check(at, rest);
+  }
+  await progress();
+}
+
+const PATIENCE_MS = 60_000;
+
+/** The client of a version in its own process. `upgrade-client.ts` describes what it does. */
+export class VersionClient implements AsyncDisposable {
+  /** The number of appends with an unknown outcome. */
+  unknown = 0;
+  readonly #child: ChildProcess;
+  readonly #acks = new Acks();
+  /** Rejects when the process fails. */
+  readonly #ended: Promise<void>;
+
+  constructor({ client }: Version, addresses: readonly string[], name: string) {
+    const program = join(import.meta.dirname, "upgrade-client.ts");
+    const env = cleanEnvironment();
+    this.#child = fork(program, [client, addresses.join(","), name], { env });
+    this.#child.on("message", (what) => {
+      if (what === "acknowledged") this.#acks.take();
+      else this.unknown += 1;
+    });
+    this.#ended = once(this.#child, "exit").then(([code, signal]) => {
+      if (code !== 0) throw new Error(`the client ${name} ended with ${String(code ?? signal)}`);
+    });
+    // Prevents an unhandled rejection before someone waits.
+    this.#ended.catch(() => undefined);
+  }
+
+  /** Resolves after this number of further acknowledgements. */
+  async progress(count = 30): Promise<void> {
+    await Promise.race([this.#acks.more(count), this.#ended]);
+  }
+
+  /** Ends the appends, and resolves when the client has found all its records. */
+  async finish(): Promise<void> {
+    this.#child.send("finish");
+    const late = once(AbortSignal.timeout(PATIENCE_MS), "abort").then(() => {
+      throw new Error("the client does not end");
+    });
+    await Promise.race([this.#ended, late]);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#child.exitCode === null && this.#child.signalCode === null) {
+      this.#child.kill("SIGKILL");
+    }
+    await this.#ended.catch(() => undefined);
+  }
+}
