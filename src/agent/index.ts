@@ -2,7 +2,7 @@
  * # agent: assembles a server from its parts
  *
  * `startAgent` starts the parts of a server in order: data directory, log, replica, services, listeners. `close` stops
- * them in reverse. No other folder knows all parts. The settings are in one table (`settings.ts`), from which flags,
+ * them in reverse. No other folder knows all parts. The settings are in one table (`config/settings.ts`), from which flags,
  * variables and the keys of a file follow.
  *
  * ```ts

@@ -9,8 +9,7 @@
  * views of the received buffers, and is copied once into the buffer that is sent. Infrequent
  * messages use the generated code (`gen/`), against which the hand-written codecs are tested too.
  *
- * `json` validates JSON of clients. `record-json` reads and writes records as JSON, for the HTTP
- * API and the command line.
+ * The JSON form of records is here too, because the HTTP API and the command line share it.
  *
  * Invariants:
  *
@@ -19,7 +18,7 @@
  * - Unknown fields are ignored.
  * - Every error code has a gRPC status and an HTTP status.
  *
- * Not in this folder: the implementation of the methods (`server`), and the calls (`client`).
+ * Not in this folder: the implementation of the methods (`grpc`, `http`), and the calls (`client`).
  */
 export { decodeBase64, encodeBase64 } from "./base64.ts";
 export * from "./batch-codec.ts";

@@ -1,16 +1,9 @@
 /**
  * # auth: identity and permissions
  *
- * - `pem.ts` reads certificates, keys and authorities, for servers and clients alike. `tls.ts` reads the files of a
- *   server, and reads them again when they change; `expiry.ts` warns before they expire.
- * - `identity.ts` identifies the other end of a connection by its certificate: a server of this cluster, a
- *   client, or neither. `identity-chain.ts` finds the authority that a certificate descends from.
- * - `policy.ts` evaluates a Casbin model and its policy. `policy-index.ts` selects the lines that Casbin has to
- *   evaluate; `policy-lines.ts` and `policy-fields.ts` check both files before use.
- * - `authorizer.ts` applies all of this to a connection.
- * - `scram.ts` checks passwords without knowing them, `users.ts` reads the file of users, and `sasl.ts`
- *   authenticates them for protocols with SASL.
- * - `issue-certificate.ts` issues certificates for clusters without an authority of their own.
+ * A caller is identified by its certificate, or on the Kafka port by a password (SASL). A Casbin model
+ * and its policy decide what it may do. Certificates, users and the policy are read again when their
+ * files change. Clusters without an authority of their own can issue certificates here.
  *
  * Invariants:
  * - A server is never a client, and a client never a server, whatever their names are.
@@ -19,7 +12,7 @@
  * - A decision holds for one version of the policy.
  * - A server without certificates for clients and without a policy does no work here for a call.
  *
- * Not in this folder: which call needs which permission (one table in `server`), revocation lists
+ * Not in this folder: which call needs which permission (one table in `service`), revocation lists
  * (issue short-lived certificates, and remove the name from the policy), and tokens.
  */
 export { Authorizer, type AuthorizerOptions, type AuthorizedCaller } from "./authorizer.ts";

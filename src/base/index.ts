@@ -1,13 +1,12 @@
 /**
  * # base: types and functions that all other folders share
  *
- * Assertions for bugs, one error class with a fixed list of codes, all limits, byte and checksum
- * functions, and the interfaces for time, randomness and observation.
+ * Assertions for bugs, one error class with a fixed list of codes, the shared limits, the format of
+ * record batches, the names and settings of topics, and the interfaces for time, randomness and
+ * observation.
  *
  * Invariants: this folder imports nothing from other folders or from Node, so that it also works in
  * a browser, and it keeps no state.
- *
- * Nothing here is specific to logs, networks or files.
  */
 export type * from "./records/append.ts";
 export { Arena, type Piece } from "./arena.ts";

@@ -30,8 +30,7 @@
  *
  * The address is that of one server or of several, `host:port,host:port`. The client finds the
  * other servers of the cluster. It sends appends to the leader and reads to the followers, and
- * follows changes of the cluster (`proglog-scheme.ts`, `balancer.ts`, `picker.ts`). A plain gRPC channel
- * can do the same with `proglog://host:port`.
+ * follows changes of the cluster. A plain gRPC channel can do the same with `proglog://host:port`.
  *
  * Not supported by design: consumer groups, transactions, and compression by the producer.
  */

@@ -1,7 +1,12 @@
 /**
- * # http: x
+ * # http: the HTTP API
  *
- * x
+ * JSON for single requests, and NDJSON or server-sent events for streams. The gateway serves HTTP/1.1
+ * on connections of its own. Over HTTP/2, the connections belong to the gRPC server, which passes on
+ * the requests that are not gRPC.
+ *
+ * Invariants: each route has a permission in the table of `service`, and each request and unsent answer
+ * counts in the memory meter.
  */
 export { HttpConnections, type OpenRequest } from "./connections.ts";
 export type { HttpLimits, Readiness } from "./context.ts";

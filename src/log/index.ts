@@ -1,5 +1,5 @@
 /**
- * # log: a durable, append-only log on one disk
+ * # log: the storage engine, a durable append-only log on one disk
  *
  * A log consists of *segments*. A segment has four files: the entries, a sparse *offset index*, a
  * sparse *time index*, and a *side* file with the state before its first entry. An *entry* is
@@ -7,11 +7,11 @@
  * stored and served unchanged. Each entry has an *index* among all entries and the *base offset* of
  * its records, so no translation table is needed.
  *
- * Entries are written in groups, with one write and one `fdatasync` each (`appender.ts`). Every
- * group starts with a *fence* that records what was durable before it. With the fences, recovery
+ * Waiting entries share one write and one `fdatasync` (`appender.ts`). Every
+ * write starts with a *fence* that records what was durable before it. With the fences, recovery
  * after a crash distinguishes an incomplete write, which was never acknowledged and is truncated,
- * from damage to durable data, which is never truncated and is reported as `DATA_LOSS` (`scan.ts`,
- * `recovery.ts`). `raft.state` also records how far the log was durable, so that a truncated file
+ * from damage to durable data, which is never truncated and is reported as `DATA_LOSS`.
+ * `raft.state` also records how far the log was durable, so that a truncated file
  * is detected.
  *
  * Invariants: indexes have no gaps, and neither indexes nor offsets are reused; everything confirmed
@@ -23,27 +23,6 @@
  * cache (the kernel's is better).
  *
  * The file formats are described in `docs/format.md`.
- *
- * The files of this folder:
- *
- * - The log for one process: `open-log`, `embedded-records`, `embedded-topics`, `embedded-writer`,
- *   `embedded-retention`.
- * - The log: `log` (combines the parts below), `options`, `appender` (the only writer), `reader`,
- *   `tail-cache`.
- * - Topics: `topic-table` (their names, settings and offsets), `topic-entry` (their entries),
- *   `topic-changes` (what an operator can change), `committed-topics`, `topic-reader`,
- *   `parts-index` (finds the records of a partition in a segment), `topic-retention`.
- * - Maintenance: `recovery` (opening), `cut` (truncation and replacement), `repair` and `scrub`
- *   (damage), `reclaim` (rewrites segments: `reclaimable`, `rewrite`, `replacement`, `emptied`), `erasures` (erased
- *   records: `erased-batch`, `erased-segments`), `history` and `log-state` (the state set by earlier entries), `retention`, `clocks` (segment ages
- *   despite wrong clocks).
- * - A segment: `segment`, `segment-list`, `segment-files`, `indexes`, `scan` (reads frames),
- *   `file-window`, `file-pool`.
- * - The formats: `entry` (its type is in `base`), `log-start` and `control`, `side` and `side-search`, `state-file`,
- *   `meta`, `wire` (entries between replicas).
- * - The data directory: `data-directory`, `directory-owner`, `lock`, `socket-directory`.
- * - The disk: `disk` (the interface), `disk-errors`, `real-disk`, `patient-disk` (waits for file
- *   descriptors), `space` (full disks), `overlay-disk` (changes in memory only).
  */
 export { type Entry, ENTRY_TYPE, type EntryType } from "../base/index.ts";
 export { nextAppendedAt } from "./cleanup/segment-ages.ts";

@@ -4,23 +4,11 @@
  * The core (`raft`) makes decisions without side effects; the log stores data. This folder drives
  * both, for one replica of one log. The same code runs a single server and a cluster:
  *
- *     input → step → persist ∥ send → apply → answer          (consensus.ts)
+ *     input → step → persist ∥ send → apply → answer
  *
- * - `mail.ts` passes messages and ticks to the core; `persister.ts` makes entries durable;
- *   `applier.ts` applies committed entries.
- * - `decisions.ts` and `decision.ts` decide pending appends in one group whenever this replica leads
- *   and its disk is idle. Appends that arrive during an fsync share the next one.
- * - `comparisons.ts` compares a batch that a producer repeats with the one in the log.
- * - `ordered-appends.ts` validates compressed batches off the event loop and keeps the order of
- *   appends.
- * - `read-rounds.ts` lets linearizable reads share quorum rounds; `repair.ts` restores damaged
- *   entries from other servers; `members.ts` changes the membership.
- * - `topic-rules.ts` finds the topic of an append, and decides whether it can be created.
- * - `cluster-log.ts` is the interface for the clients of a server. Followers forward appends to the
- *   leader (`forwarding.ts`), which handles them in `forwarded.ts`.
- * - `bootstrap.ts` decides how servers without data form a cluster.
- * - `ports.ts` has the interfaces for links, clock and randomness, so that a simulator can run this
- *   code.
+ * The leader decides all waiting appends in one round whenever its disk is idle, so appends that
+ * arrive during an fsync share the next one. Followers forward appends to the leader. Links, clock and
+ * randomness are interfaces (`ports.ts`), so that the simulator can run this code.
  *
  * Invariants:
  *

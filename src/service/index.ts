@@ -1,34 +1,21 @@
 /**
- * # server: the services for clients
+ * # service: what all protocols share
  *
- * The services of one commit log over gRPC and HTTP. They use the log through the interface
- * `CommitLog`, which answers appends when they are durable, reads committed records, and calls back
- * after each commit.
- *
- * - `log.v1.Log`: `produce` and `produce-stream` (pipelined, answered in order), `consume` and
- *   `consume-stream`. `Tails` serves all streams that follow the log, over gRPC and HTTP.
- * - `cluster.v1.Cluster`: `cluster-service`, for operators. The agent implements its interface
- *   `ClusterControl`, and `kafka` the part about consumer groups, `GroupControl`.
- * - HTTP and JSON: the files `http-*`. `http-gateway` passes requests to `http-routes`. Over HTTP/2
- *   it gets the requests of the gRPC server that are not gRPC (`http2-requests`). `http-origin`
- *   decides which web pages may send requests, and `http-openapi` describes the API.
- * - Permissions: `permissions` is the table of what each operation requires, on all ports.
- *   `call-access` applies it to one call. `gate` logs denials, and ends open calls whose permission
- *   is revoked.
- * - Memory: `grpc-connections` and `http-connections` count the memory held for each connection in
- *   one `meter`, for all ports. Beyond its limit the connections that hold the most are closed.
- *   `answer-room` delays answers before that happens.
+ * `http`, `grpc` and `kafka` translate requests and answers. This folder has the rest: the interfaces
+ * to the topics and to the operator's methods, reads that wait for new records, the permission of each
+ * operation, and the memory that a server holds for its callers.
  *
  * Invariants:
  *
  * - Records are passed as bytes between socket and log, without conversion.
+ * - One table has the permissions of all ports, and one meter counts the memory of all ports.
  * - `limits` bounds the memory of each stream and server, and the time of each turn of the event
  *   loop.
  * - The work for a call ends with the call.
  * - `notAppended` is set only for appends that were rejected before they were proposed.
  *
- * Not in this folder: the identity and the permissions of callers (`auth`), the ports
- * (`transport`), and the implementation of the log (`replica`).
+ * Not in this folder: the identity of callers and the access list (`auth`), the ports (`transport`),
+ * and the implementation of the topics (`replica`).
  */
 export type { CallAccess, Caller, GroupClaims } from "./access/call-access.ts";
 export { type Authorizer, Gate, type GateOptions } from "./access/gate.ts";

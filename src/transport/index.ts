@@ -5,19 +5,16 @@
  * connection or by its TLS handshake. Authentication and the content are handled by the component
  * that receives the connection.
  *
- * Gossip has its own port for UDP and TCP (`gossip-*`), with the wire format of memberlist and
- * Serf. A packet is decoded from outside to inside, with a limit in each layer: `gossip-packet`
- * (encryption, checksum, compression, compound) → `gossip-message` (memberlist) → `gossip-serf`.
- * Invalid input never throws, never uses unlimited memory, and is logged at most once per second.
+ * Gossip has its own port for UDP and TCP, with the wire format of memberlist and Serf. A packet is
+ * decoded from outside to inside, with a limit in each layer. Invalid input never throws, never uses
+ * unlimited memory, and is logged at most once per second.
  *
- * Replicas use two connections per direction (`peer-*`, `raft-*`): one for heartbeats, votes and
- * reads, and one for entries, so that heartbeats never wait behind large messages. `raft-codec` has
- * the format of messages, `peer-frame` that of frames, and `peer-hello` and `peer-greeting` the
- * handshake. `PeerLinks` connects and sends; `PeerListener` receives connections from the shared
- * port. Entries have the same bytes as in the log (`LogWire`). Queues are limited, and further
- * messages are dropped, because Raft repeats them. `PeerCalls` sends other requests between servers
- * over the same links, at most once, and reports whether a failed one may have arrived. The sender
- * of a message is always the server from the handshake.
+ * Replicas use two connections per direction: one for heartbeats, votes and reads, and one for entries,
+ * so that heartbeats never wait behind large messages. Entries have the same bytes as in the log
+ * (`LogWire`). Queues are limited, and further messages are dropped, because Raft repeats them.
+ * `PeerCalls` sends other requests between servers over the same links, at most once, and reports
+ * whether a failed one may have arrived. The sender of a message is always the server from the
+ * handshake.
  *
  * Invariants: a connection is passed on once, with all its bytes unread. Before that, it has a
  * timeout; afterwards, it is still closed with the port.

@@ -1,6 +1,6 @@
 /**
  * Encodes memberlist's messages: a type byte and a msgpack map. Serf's messages are in
- * `gossip-serf.ts`.
+ * `serf.ts`.
  */
 import type { Address, Codec, PacketMessage, Source, StreamError } from "../../gossip/index.ts";
 import { decodeValue, encodeValue, Fields } from "./msgpack.ts";

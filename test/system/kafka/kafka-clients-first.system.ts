@@ -2,7 +2,7 @@
  * The first program that a user of each Kafka client writes, with the client's default settings,
  * against `proglog dev` from the packed file.
  *
- * The programs in `kafka-clients/first` get the address and a name. They list the topics, create
+ * The programs in `clients/first` get the address and a name. They list the topics, create
  * `NAME-orders`, produce three values, read them in the group `NAME`, and describe the group. They
  * reset the group to the start, and read again, by a pattern if the client has patterns. That consumer
  * would begin at the end without the reset. At last they delete the topic. Each result is a line

@@ -1,7 +1,7 @@
 /**
  * Kafka clients of other languages with one interface.
  *
- * `../kafka-clients` has a program for each of them. It reads requests from its standard input, and
+ * `clients` has a program for each of them. It reads requests from its standard input, and
  * answers each with one line, both in JSON, with bytes in base64.
  */
 import { execFile, spawn } from "node:child_process";

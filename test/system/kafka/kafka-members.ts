@@ -1,7 +1,7 @@
 /**
  * Members of consumer groups, with Kafka clients of several languages and one interface.
  *
- * `../kafka-clients/groups` has a program for each client of another language. Its first line of input
+ * `clients/groups` has a program for each client of another language. Its first line of input
  * is a `Membership` in JSON, and the end of its input means that it must leave. It prints a
  * `MemberEvent` in each line.
  */

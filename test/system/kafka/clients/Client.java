@@ -24,7 +24,7 @@ import org.apache.kafka.common.header.internals.RecordHeader;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
-/** Answers the requests that `support/kafka-clients.ts` describes, with Kafka's Java client. */
+/** Answers the requests that `kafka-clients.ts` describes, with Kafka's Java client. */
 public final class Client {
   record Header(String name, byte[] value) {}
 

@@ -1,4 +1,4 @@
-"""Answers the requests that `support/kafka-clients.ts` describes, with librdkafka."""
+"""Answers the requests that `kafka-clients.ts` describes, with librdkafka."""
 
 import threading
 import time

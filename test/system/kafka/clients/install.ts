@@ -24,9 +24,9 @@ const run = promisify(execFile);
 /** A program that a test starts, with its arguments. */
 export type CommandLine = readonly [program: string, ...args: string[]];
 
-/** The clients that write and read in `support/kafka-clients.ts`. */
+/** The clients that write and read in `kafka-clients.ts`. */
 export type KafkaClientName = "java" | "confluent" | "aiokafka" | "franz-go";
-/** The clients with a program for a member of a consumer group, see `support/kafka-members.ts`. */
+/** The clients with a program for a member of a consumer group, see `kafka-members.ts`. */
 export type KafkaMemberName = KafkaClientName | "sarama";
 /** The clients with a first program, see `kafka-clients-first.system.ts`. */
 export type KafkaFirstName = KafkaMemberName | "kafkajs" | "platformatic" | "confluent-js";

@@ -1,4 +1,4 @@
-// Answers the requests that `support/kafka-clients.ts` describes, with franz-go.
+// Answers the requests that `kafka-clients.ts` describes, with franz-go.
 package main
 
 import (

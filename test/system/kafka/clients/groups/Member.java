@@ -22,7 +22,7 @@ import org.apache.kafka.common.errors.RebalanceInProgressException;
 import org.apache.kafka.common.serialization.ByteArrayDeserializer;
 
 /**
- * A member of a consumer group with Kafka's Java client. `support/kafka-members.ts` describes its
+ * A member of a consumer group with Kafka's Java client. `kafka-members.ts` describes its
  * lines.
  */
 public final class Member implements ConsumerRebalanceListener {

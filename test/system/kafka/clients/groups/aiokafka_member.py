@@ -1,4 +1,4 @@
-"""A member of a consumer group with aiokafka. `support/kafka-members.ts` describes its lines."""
+"""A member of a consumer group with aiokafka. `kafka-members.ts` describes its lines."""
 
 import asyncio
 

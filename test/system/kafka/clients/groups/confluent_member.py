@@ -1,4 +1,4 @@
-"""A member of a consumer group with librdkafka. `support/kafka-members.ts` describes its lines."""
+"""A member of a consumer group with librdkafka. `kafka-members.ts` describes its lines."""
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from membership import HEARTBEAT_MS, read_membership, report

@@ -1,5 +1,5 @@
 // A member of a consumer group with franz-go or sarama, which the first argument names.
-// `support/kafka-members.ts` describes its lines.
+// `kafka-members.ts` describes its lines.
 package main
 
 import (
