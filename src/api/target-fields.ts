@@ -11,7 +11,7 @@ export interface RequestedTopic {
   readonly partition?: number | undefined;
   /** Only the topic with this epoch, not a later one with the same name. */
   readonly topicEpoch?: number | undefined;
-  /** The topic with this epoch, or a later one. A `minOffset` is one of the former. */
+  /** The topic must have this epoch or a later one. `minOffset` applies only to this epoch. */
   readonly topicEpochMin?: number | undefined;
 }
 

@@ -37,7 +37,7 @@ const OTHER_URI = /^spiffe:\/\/[a-z0-9._-]+\/(?!node(?:\/|$))[\w.-]+(?:\/[\w.-]+
 /** One entry of `subjectAltName`. Node quotes values that contain a separator. */
 const NAME = /([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^,"]*)(?:, |$)/y;
 
-/** Whether a client whose certificate has this common name is known by it. */
+/** Whether a certificate with this common name identifies a client. */
 export function isClientName(name: string): boolean {
   return COMMON_NAME.test(name) && !name.startsWith(PEER_PREFIX);
 }

@@ -13,7 +13,7 @@ export const lostOffsetsPerEntry: number = 2 ** 24;
 /** Empty topics that one retention pass deletes, if their settings ask for it. */
 export const topicsEmptiedMax = 100;
 
-/** The initial size of the buffer for groups. */
+/** The initial size of the buffer for a write. */
 export const writeBufferBytesInitial: number = 256 * KiB;
 
 /** The same for very small entries. */
@@ -37,7 +37,7 @@ export const scrubBytesPerSecond: number = 8 * MiB;
 /** The interval of the background check's reads, and its pause after checking the whole log. */
 export const scrubStepMs = 125;
 export const scrubPauseMs: number = 60 * 60 * 1000;
-/** Changes that a read-only log keeps in memory: recovery writes a few groups and indexes. */
+/** Changes that a read-only log keeps in memory: recovery makes a few writes, and indexes. */
 export const overlayBytesMax: number = 256 * MiB;
 /** `meta.json`, which has only a few names and numbers. */
 export const metaBytesMax: number = 64 * KiB;

@@ -72,7 +72,7 @@ export const SIM_ENTERS: ReadonlySet<string> = new Set([
 /** Folders that web pages load. */
 const FOR_BROWSERS: ReadonlySet<string> = new Set(["base", "browser"]);
 
-/** The layer of a file: `log` for `src/log/store.ts`, `sim` for `sim/disk.ts`. */
+/** The layer of a file: `log` for `src/log/log.ts`, `sim` for `sim/run.ts`. */
 export function layerOf(path: string): string {
   const parts = path.split("/");
   return (parts[0] === "src" ? parts[1] : parts[0]) ?? "";

@@ -4,7 +4,7 @@ import { describe, test } from "node:test";
 
 import { readSources, type Source } from "../support/sources.ts";
 import { findCycles, findLayerViolations } from "./layer-rules.ts";
-import { findClosedFolders, findStyleViolations } from "./style-rules.ts";
+import { findClosedFolders, findCrowdedFolders, findStyleViolations } from "./style-rules.ts";
 
 const src = readSources("src");
 const sim = readSources("sim");
@@ -21,6 +21,10 @@ describe("the repository", () => {
 
   test("the rules of style are followed", () => {
     assert.deepEqual(findStyleViolations([...src, ...sim, ...around]), []);
+  });
+
+  test("no folder has too many files", () => {
+    assert.deepEqual(findCrowdedFolders([...src, ...sim, ...around]), []);
   });
 
   test("each folder has an index.ts", () => {
@@ -76,6 +80,11 @@ describe("the rules detect violations", () => {
       assert.match(findStyleViolations([source(path, text)]).join("\n"), found);
     });
   }
+
+  test("a folder with 33 files", () => {
+    const files = Array.from({ length: 33 }, (_, at) => source(`src/log/${at}.ts`, ""));
+    assert.match(findCrowdedFolders(files).join(), /^src\/log: 33 files/);
+  });
 
   test("a folder without an index.ts", () => {
     assert.deepEqual(findClosedFolders([source("src/log/a.ts", "")]), ["src/log"]);

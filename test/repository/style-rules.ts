@@ -1,6 +1,8 @@
+import { dirname } from "node:path";
 import { isTest, type Source } from "../support/sources.ts";
 
 const LINES_MAX = 800;
+const FOLDER_FILES_MAX = 32;
 /** In two parts, so that the rule does not match this file. */
 const REMINDERS = new RegExp(
   `\\b(${["TO" + "DO", "FIX" + "ME", "XX" + "X", "HA" + "CK"].join("|")})\\b`,
@@ -72,4 +74,15 @@ export function findClosedFolders(sources: readonly Source[]): string[] {
   const folders = new Set(sources.map(({ path }) => path.split("/").slice(0, 2).join("/")));
   const indexes = sources.filter(({ path }) => isIndex(path)).map(({ path }) => path);
   return [...folders].filter((folder) => !indexes.some((index) => index.startsWith(`${folder}/`)));
+}
+
+/** The folders whose list of files is too long to read. Tests do not count. */
+export function findCrowdedFolders(sources: readonly Source[]): string[] {
+  const counts = new Map<string, number>();
+  for (const { path } of sources) {
+    if (!isTest(path)) counts.set(dirname(path), (counts.get(dirname(path)) ?? 0) + 1);
+  }
+  return [...counts]
+    .filter(([, count]) => count > FOLDER_FILES_MAX)
+    .map(([folder, count]) => `${folder}: ${count} files; add sub-folders by subject`);
 }

@@ -80,7 +80,7 @@ export class Erasures {
       this.#all = this.#all.filter((each) => each.index >= index);
   }
 
-  /** The places of the ranges that become one with this one. */
+  /** The positions in the list of the ranges that overlap or adjoin `erasure`. */
   #touching(erasure: Erasure): { readonly start: number; readonly end: number } {
     const start = this.#firstEndingAt(erasure, erasure.from);
     let end = start;

@@ -104,7 +104,7 @@ interface Waiting {
 }
 
 /**
- * Forwards appends to the leader, in groups. If this server has become leader, it decides them
+ * Forwards appends to the leader, many in one call. If this server has become leader, it decides them
  * itself.
  *
  * - Each append is sent at most once. The leader is determined when it is sent.
@@ -298,11 +298,11 @@ export class Forwarder {
 
   /** Takes the next appends for this leader, as many as fit into one request. */
   #take(leader: number, term: number): Waiting[] {
-    const group: Waiting[] = [];
+    const carried: Waiting[] = [];
     let bytes = 0;
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
-      if (group.length >= limits.forwardAppendsMax) break;
-      if (group.length > 0 && bytes + next.bytes > limits.forwardCallBytesMax) break;
+      if (carried.length >= limits.forwardAppendsMax) break;
+      if (carried.length > 0 && bytes + next.bytes > limits.forwardCallBytesMax) break;
       this.#queue.shift();
       const refusal = this.#refusalOf(next, leader, term);
       if (refusal !== undefined) {
@@ -311,9 +311,9 @@ export class Forwarder {
       }
       if (next.session !== undefined) next.session.sent += 1;
       bytes += next.bytes;
-      group.push(next);
+      carried.push(next);
     }
-    return group;
+    return carried;
   }
 
   #refusalOf(waiting: Waiting, leader: number, term: number): ProglogError | undefined {
@@ -337,29 +337,29 @@ export class Forwarder {
     return undefined;
   }
 
-  #send(leader: ConfigurationMember, term: number, group: readonly Waiting[]): void {
-    if (group.length === 0) return;
+  #send(leader: ConfigurationMember, term: number, carried: readonly Waiting[]): void {
+    if (carried.length === 0) return;
     const { ask, observer, clock } = this.#deps;
     const nowMs = clock.now();
-    const timeoutMs = Math.max(...group.map(({ options }) => timeoutOf(options, nowMs)));
-    const spans = group.map(({ options }) =>
+    const timeoutMs = Math.max(...carried.map(({ options }) => timeoutOf(options, nowMs)));
+    const spans = carried.map(({ options }) =>
       options.span?.child("log.forward", { leader: leader.name }),
     );
-    const appends = group.map(({ append, session }, at) => ({
+    const appends = carried.map(({ append, session }, at) => ({
       ...placed(append, session?.route),
       trace: spans[at]?.traceparent,
     }));
-    observer.count("appends_forwarded_total", group.length);
+    observer.count("appends_forwarded_total", carried.length);
     this.#calls += 1;
     void ask(leader, encodeForwardRequest({ term, timeoutMs, appends }), timeoutMs)
-      .then((payload) => decodeForwardResults(payload, group.length))
+      .then((payload) => decodeForwardResults(payload, carried.length))
       .catch((caught: unknown) => {
         const error = this.#failureOf(caught, leader);
-        return group.map((): ForwardResult => ({ kind: "failed", error }));
+        return carried.map((): ForwardResult => ({ kind: "failed", error }));
       })
       .then((results) => {
         this.#calls -= 1;
-        for (const [at, waiting] of group.entries()) {
+        for (const [at, waiting] of carried.entries()) {
           const result = results[at] as ForwardResult;
           spans[at]?.end(result.kind === "failed" ? spanErrorOf(result.error) : undefined);
           this.#settle(waiting, result);

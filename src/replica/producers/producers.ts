@@ -349,7 +349,7 @@ export class ProducerTable implements SideState {
       const producer = header.producerId < 0 ? undefined : this.#byId.get(header.producerId);
       if (producer?.epoch !== header.producerEpoch) continue;
       if (!this.#partitions.add(producer, part, batchIn(entry, header))) continue;
-      // Several parts of one entry may be of one producer, and the table is sorted by last index.
+      // An entry can have several batches of one producer. The producer moves to the end of the table once.
       if (producer.lastIndex < entry.index) this.#used(producer, entry.index);
     }
   }
