@@ -1,7 +1,9 @@
 import { setFlagsFromString } from "node:v8";
-import { silentObserver } from "../base/index.ts";
+import { silentObserver, systemClock } from "../base/index.ts";
 import type { ProglogError } from "../base/index.ts";
+import { GroupService } from "../coordinator/index.ts";
 import type { Profile } from "../gossip/index.ts";
+import { decodeAssignment } from "../kafka/index.ts";
 import type { Disk } from "../log/index.ts";
 import type { Membership } from "../membership/index.ts";
 import type { Replica, ReplicaTiming } from "../replica/index.ts";
@@ -183,6 +185,18 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const tails = new Tails(commitLog);
   const leaderless = new Leaderless(replica, tails);
   stops.started(() => leaderless.close());
+  const groups = new GroupService({
+    log: commitLog,
+    name,
+    control: cluster.control,
+    onLeaderChange: (listener) => replica.onChange(listener),
+    initialDelayMs: config.kafkaGroupDelay,
+    decodeAssignment,
+    clock: systemClock,
+    observer,
+  });
+  cluster.manageGroups(groups.admin);
+  collectLag = () => groups.updateMetrics();
   const listeners = new Listeners(config, {
     tails,
     name,
@@ -192,15 +206,13 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
     externalOf: (name) => cluster.externalOf(name),
     kafkaOf: (name) => cluster.kafkaOf(name),
     kafkaListener: options.kafkaListener,
-    onLeaderChange: (listener) => replica.onChange(listener),
+    groups,
     observer,
     readiness: () => status.readiness,
     calls: observesCalls ? observer : undefined,
     metrics,
   });
   drain = () => listeners.drain();
-  collectLag = () => listeners.collectLag();
-  cluster.manageGroups(listeners.groups);
   telemetry.onCollect(() => {
     cluster.collect();
     const gauges = {

@@ -3,19 +3,14 @@ import type { AddressInfo } from "node:net";
 import { hostname } from "node:os";
 import { formatAddress, ProglogError, silentCallObserver } from "../base/index.ts";
 import type { CallObserver, Observer, TopicSettings } from "../base/index.ts";
+import type { GroupService } from "../coordinator/index.ts";
 import { GrpcServer, HealthServer } from "../grpc/index.ts";
 import type { HealthServerOptions } from "../grpc/index.ts";
 import { createHttpGateway } from "../http/index.ts";
 import type { HttpGateway, HttpGatewayOptions } from "../http/index.ts";
 import { kafkaProtocol, KafkaServer } from "../kafka/index.ts";
 import type { HostPort } from "../kafka/index.ts";
-import type {
-  ClusterCommitLog,
-  ClusterControl,
-  GroupControl,
-  ExternalPort,
-  Tails,
-} from "../service/index.ts";
+import type { ClusterCommitLog, ClusterControl, ExternalPort, Tails } from "../service/index.ts";
 import { http1Protocol, http2Protocol, Mux } from "../transport/index.ts";
 import type { Protocol } from "../transport/index.ts";
 import { explainTakenAddress } from "./config/settings.ts";
@@ -47,8 +42,8 @@ interface ListenersOptions extends Pick<HttpGatewayOptions, "readiness" | "metri
   /** The same for Kafka's clients; undefined if that server has no port for them. */
   readonly kafkaOf: (name: string) => string | undefined;
   readonly kafkaListener?: KafkaListener | undefined;
-  /** Calls back when the leader may have changed. Returns a function that unsubscribes. */
-  readonly onLeaderChange: (listener: () => void) => () => void;
+  /** Coordinates while there is a port for the members of consumer groups. */
+  readonly groups: GroupService;
   /** The protocol between servers, on the same port as gRPC. */
   readonly peers: Protocol;
 }
@@ -68,6 +63,7 @@ export class Listeners {
   readonly #grpc: GrpcServer;
   readonly #gateway: HttpGateway;
   readonly #kafka: KafkaServer;
+  readonly #groups: GroupService;
   readonly #security: Security;
   readonly #peers: Protocol;
   #draining: Promise<unknown> | undefined;
@@ -89,6 +85,7 @@ export class Listeners {
     this.#kafkaListener = options.kafkaListener;
     this.#security = options.security;
     this.#peers = options.peers;
+    this.#groups = options.groups;
     const { tails, name, observer, calls, control } = options;
     const { gate } = options.security;
     const external: ExternalPort = {
@@ -112,8 +109,6 @@ export class Listeners {
       control,
       createsTopics: config.kafkaCreateTopics,
       newTopics: { partitions: config.kafkaTopicPartitions, settings: kafkaTopicSettings(config) },
-      onLeaderChange: options.onLeaderChange,
-      initialDelayMs: config.kafkaGroupDelay,
       gate,
       authentication: options.security.kafkaLogin,
       observer,
@@ -154,16 +149,6 @@ export class Listeners {
     return formatAddress(parseAddress(advertiseRpcAddr)?.host ?? own.host, own.port);
   }
 
-  /** The commands about consumer groups, on the leader. */
-  get groups(): GroupControl {
-    return this.#kafka.groups;
-  }
-
-  /** Updates the metrics of consumer groups. */
-  collectLag(): Promise<void> {
-    return this.#kafka.updateMetrics();
-  }
-
   /** Opens the ports. Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address cannot be used. */
   async open(): Promise<void> {
     const { rpcPort, httpPort, externalPort } = this.#config;
@@ -190,7 +175,7 @@ export class Listeners {
   async #openKafka(): Promise<void> {
     const { kafkaPort } = this.#config;
     if (kafkaPort === 0) return;
-    this.#kafka.start();
+    this.#kafka.start(this.#groups.start());
     const protocols = [kafkaProtocol((socket) => this.#kafka.accept(socket))];
     const isOptional = kafkaPort === "if-free";
     try {
@@ -227,12 +212,13 @@ export class Listeners {
   /** Rejects new calls and completes running ones. Connections of other servers stay open. */
   async drain(): Promise<void> {
     for (const port of this.#ports) port.stop();
-    this.#draining ??= Promise.all([
-      this.#gateway.close(),
-      this.#grpc.drain(),
-      this.#kafka.drain(),
-    ]);
+    this.#draining ??= Promise.all([this.#gateway.close(), this.#grpc.drain(), this.#drainKafka()]);
     await this.#draining;
+  }
+
+  #drainKafka(): Promise<void> {
+    this.#groups.close();
+    return this.#kafka.drain();
   }
 
   /** Drains, then closes all remaining connections. */

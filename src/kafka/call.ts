@@ -1,5 +1,7 @@
 import { DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
 import type { AppendOrigin, Observer, TopicSettings } from "../base/index.ts";
+import { DEFAULT_TOPIC_ID } from "../coordinator/index.ts";
+import type { Coordinator, GroupClient } from "../coordinator/index.ts";
 import { NO_TOPIC_ID, permissionOfKafka, TopicIds } from "../service/index.ts";
 import type {
   CallAccess,
@@ -11,12 +13,10 @@ import type {
 } from "../service/index.ts";
 import { brokersOf } from "./brokers.ts";
 import type { Brokers, HostPort } from "./brokers.ts";
-import type { Coordinator, GroupClient } from "./coordinator.ts";
 import { KAFKA_ERROR } from "./errors.ts";
-import { DEFAULT_TOPIC_ID } from "./group-log.ts";
 import type { Authentication, Login } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
-import type { RequestRoom } from "./room.ts";
+import type { RequestRoom } from "./request-memory.ts";
 
 /** What the requests need of this server. */
 export interface KafkaServices {

@@ -19,9 +19,9 @@ import { Outbox } from "./outbox.ts";
 import { ProducerOrder } from "./producer-order.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
 import type { DecodedRequest, Handler, WriteAnswer } from "./requests/index.ts";
-import { RequestRoom } from "./room.ts";
-import type { Room } from "./room.ts";
-import { areTurnsTaken, ownTurn } from "./turns.ts";
+import { RequestRoom } from "./request-memory.ts";
+import type { Room } from "./request-memory.ts";
+import { areTurnsTaken, ownTurn } from "./long-steps.ts";
 import { WireReader, WireWriter } from "./wire.ts";
 
 export interface ConnectionOptions {
@@ -61,7 +61,7 @@ const kinds = new Map<Handler, CallKind>(
  * processed at a time, apart from consecutive Produce requests, which share an fsync.
  *
  * The server takes a request from the socket only when it could begin, and when there is room for it
- * (`room.ts`). It takes none while the client does not read its answers.
+ * (`request-memory.ts`). It takes none while the client does not read its answers.
  */
 export class KafkaConnection {
   readonly #socket: Socket;

@@ -31,6 +31,7 @@
 import type { Socket } from "node:net";
 import * as limits from "./limits.ts";
 
+export { decodeAssignment } from "./assignment.ts";
 export type { HostPort } from "./brokers.ts";
 export type { Authentication } from "./login.ts";
 export { KafkaServer, type KafkaServerOptions } from "./kafka-server.ts";

@@ -1,20 +1,13 @@
 import type { Socket } from "node:net";
-import { assert, systemClock } from "../base/index.ts";
+import { assert } from "../base/index.ts";
 import type { CallObserver } from "../base/index.ts";
+import type { Coordinator } from "../coordinator/index.ts";
 import type { KafkaServices } from "./call.ts";
 import { KafkaConnection } from "./connection.ts";
-import { Coordinator } from "./coordinator.ts";
-import type { CoordinatorOptions } from "./coordinator.ts";
-import { GroupAccess } from "./group-admin-access.ts";
-import { GroupLagMetrics } from "./group-admin-metrics.ts";
-import { GroupAdmin } from "./group-admin.ts";
 import * as limits from "./limits.ts";
-import { processRoom } from "./room.ts";
+import { processRoom } from "./request-memory.ts";
 
-export interface KafkaServerOptions
-  extends
-    Omit<KafkaServices, "coordinator">,
-    Pick<CoordinatorOptions, "onLeaderChange" | "initialDelayMs"> {
+export interface KafkaServerOptions extends Omit<KafkaServices, "coordinator"> {
   /** Observes all requests, for metrics, traces and the access log. */
   readonly calls: CallObserver;
 }
@@ -24,36 +17,16 @@ export class KafkaServer {
   readonly #options: KafkaServerOptions;
   readonly #connections = new Map<Socket, KafkaConnection>();
   readonly #refusals = new Set<string>();
-  /** Answers the commands of operators about consumer groups, also without a Kafka port. */
-  readonly groups: GroupAdmin;
-  readonly #lag: GroupLagMetrics;
   #isDraining = false;
   #coordinator: Coordinator | undefined;
 
   constructor(options: KafkaServerOptions) {
     this.#options = options;
-    const { log, observer } = options;
-    const access = new GroupAccess({
-      running: () => this.#coordinator,
-      open: () => this.#openCoordinator(),
-    });
-    this.groups = new GroupAdmin(log, access);
-    this.#lag = new GroupLagMetrics({ log, observer, table: () => this.#coordinator?.table });
   }
 
-  /** Updates the metrics of the groups. */
-  updateMetrics(): Promise<void> {
-    this.#coordinator?.updateUsage();
-    return this.#lag.update();
-  }
-
-  /** Begins to coordinate groups when this server leads. Call this before `accept`. */
-  start(): void {
-    this.#coordinator = this.#openCoordinator();
-  }
-
-  #openCoordinator(): Coordinator {
-    return new Coordinator({ ...this.#options, clock: systemClock });
+  /** Call this before `accept`. */
+  start(coordinator: Coordinator): void {
+    this.#coordinator = coordinator;
   }
 
   accept(socket: Socket): void {
@@ -72,10 +45,9 @@ export class KafkaServer {
     socket.on("close", () => this.#connections.delete(socket));
   }
 
-  /** Answers running requests and closes all connections. */
+  /** Answers running requests and closes all connections. Close the coordinator first, because members wait in it. */
   async drain(timeoutMs: number = limits.drainTimeoutMs): Promise<void> {
     this.#isDraining = true;
-    this.#coordinator?.close();
     const closed = [...this.#connections].map(
       ([socket, connection]) =>
         new Promise((resolve) => {

@@ -14,7 +14,7 @@ export const kafkaIdleMs = 660_000;
 export const kafkaRequestSilentMs = 30_000;
 /** The records in an answer, apart from its first batch. Clients ask for up to 50 MiB, and take less. */
 export const kafkaFetchBytesMax: number = 8 * MiB;
-/** The shares of the meter's limit for the pools of `kafka/room.ts`. The rest is for the other ports. */
+/** The shares of the meter's limit for the pools of `request-memory.ts`. The rest is for the other ports. */
 export const kafkaRequestsShare: number = 3 / 16;
 export const kafkaWorkShare: number = 4 / 16;
 export const kafkaAnswersShare: number = 4 / 16;
@@ -44,21 +44,7 @@ export const kafkaLoginBytesMax: number = 64 * KiB;
 /** The time until a connection is closed after a wrong password, as in Kafka. */
 export const kafkaLoginFailedMs = 100;
 
-/** The change of the groups' size after which the usage of the shares is computed again. */
-export const groupUsageStepBytes: number = 16 * KiB;
 /** Partitions to which idempotent producers write over one connection, with batches in flight or refused. */
 export const kafkaProducersMax = 10_000;
 /** Elements of an answer that are encoded in one turn of the event loop. */
 export const kafkaElementsPerTurn = 1_000;
-/** Entries about groups, after which the whole table is stored, beyond twice its size. */
-export const groupTableEveryBytes: number = 1 * MiB;
-/** The pause before a coordinator reads the groups again after a failed append. */
-export const groupReloadPauseMs = 100;
-
-/** Consumer groups in one answer to an operator, and partitions of one group. */
-export const groupsListedMax = 1_000;
-export const groupPartitionsShownMax = 10_000;
-/** The approximate size of such an answer. */
-export const groupAnswerBytesMax: number = 1 * MiB;
-/** The name of a group in the label of a metric. Names with the same beginning share it. */
-export const groupLabelCharsMax = 249;

@@ -1,7 +1,7 @@
 import type { Writable } from "node:stream";
 import { Deque } from "../base/index.ts";
 import * as limits from "./limits.ts";
-import type { RequestRoom } from "./room.ts";
+import type { RequestRoom } from "./request-memory.ts";
 
 interface Answer {
   readonly chunks: Buffer[];

@@ -18,7 +18,8 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   http: ["base", "compression", "api", "service"],
   grpc: ["base", "api", "service", "http"],
   groups: ["base"],
-  kafka: ["base", "service", "groups"],
+  coordinator: ["base", "service", "groups"],
+  kafka: ["base", "service", "groups", "coordinator"],
   client: ["base", "compression", "api", "auth"],
   agent: [
     "base",
@@ -36,6 +37,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "http",
     "grpc",
     "groups",
+    "coordinator",
     "kafka",
   ],
   browser: ["base"],

@@ -28,7 +28,7 @@ import {
   OFFSET_FETCH,
   OFFSET_FOR_LEADER_EPOCH,
 } from "../messages/index.ts";
-import { RequestRoom, Room } from "../room.ts";
+import { RequestRoom, Room } from "../request-memory.ts";
 import { WireReader, WireWriter } from "../wire.ts";
 import { ANSWER_ELEMENTS_MAX } from "./elements.ts";
 import { HANDLERS } from "./index.ts";

@@ -2,7 +2,7 @@
 import type { TopicState } from "../../service/index.ts";
 import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
-import { ownTurn } from "../turns.ts";
+import { ownTurn } from "../long-steps.ts";
 
 /**
  * Elements of an answer that are not in its request, such as the settings of a topic. An element can need

@@ -6,8 +6,8 @@ import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type { FETCH } from "../messages/index.ts";
-import type { RequestRoom } from "../room.ts";
-import { ownTurn } from "../turns.ts";
+import type { RequestRoom } from "../request-memory.ts";
+import { ownTurn } from "../long-steps.ts";
 import { answerPartitions } from "./elements.ts";
 
 type Request = RequestOf<typeof FETCH>;

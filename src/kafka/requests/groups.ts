@@ -1,13 +1,13 @@
 import { randomUUID } from "node:crypto";
 import { DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
+import { DEFAULT_TOPIC_ID } from "../../coordinator/index.ts";
+import type { Coordinator } from "../../coordinator/index.ts";
 import { GROUP_ERROR } from "../../groups/index.ts";
 import type { GroupTable, ListedGroup, NamedPartition } from "../../groups/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
-import type { Coordinator } from "../coordinator.ts";
 import { KAFKA_ERROR } from "../errors.ts";
-import { DEFAULT_TOPIC_ID } from "../group-log.ts";
 import type {
   DELETE_GROUPS,
   DESCRIBE_GROUPS,

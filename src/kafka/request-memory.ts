@@ -16,7 +16,7 @@ import { ProglogError } from "../base/index.ts";
 import { processMeter } from "../service/index.ts";
 import type { Account, Meter } from "../service/index.ts";
 import * as limits from "./limits.ts";
-import { Lease, Pool } from "./pool.ts";
+import { Lease, Pool } from "./memory-pool.ts";
 
 export class Room {
   readonly meter: Meter;

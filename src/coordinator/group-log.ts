@@ -71,7 +71,7 @@ export class GroupLog {
     const { entries, table, next } = await readStored(options.log, signal);
     for (const step of groups.table.restoreInSteps(table ?? new Uint8Array())) await nextTurn(step);
     for (const [at, entry] of entries.entries()) {
-      if (at % limits.kafkaElementsPerTurn === 0) await nextTurn();
+      if (at % limits.groupElementsPerTurn === 0) await nextTurn();
       signal.throwIfAborted();
       groups.#apply(entry);
     }

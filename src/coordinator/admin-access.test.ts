@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { GroupTable } from "../groups/index.ts";
 import type { Coordinator } from "./coordinator.ts";
-import { GroupAccess } from "./group-admin-access.ts";
+import { GroupAccess } from "./admin-access.ts";
 
 /** Counts the coordinators that were opened and closed. */
 function accessWithoutPort(table: GroupTable | undefined) {

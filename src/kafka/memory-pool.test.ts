@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { below, seededRandom } from "../base/index.ts";
-import { Lease, Pool } from "./pool.ts";
+import { Lease, Pool } from "./memory-pool.ts";
 
 const MiB = 2 ** 20;
 

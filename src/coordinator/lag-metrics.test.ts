@@ -5,8 +5,9 @@ import { silentObserver } from "../base/index.ts";
 import type { Labels } from "../base/index.ts";
 import { encodeOffsetsEntry } from "../groups/entry-codec.ts";
 import { GroupTable } from "../groups/index.ts";
+import { decodeAssignment } from "../kafka/index.ts";
 import type { ClusterCommitLog } from "../service/index.ts";
-import { GroupLagMetrics } from "./group-admin-metrics.ts";
+import { GroupLagMetrics } from "./lag-metrics.ts";
 import * as limits from "./limits.ts";
 
 const END = 1_000;
@@ -51,7 +52,10 @@ function metricsOf(state: { table: GroupTable | undefined }) {
     assert.ok(shown.size <= limits.metricSeriesMax);
   };
   const observer = { ...silentObserver, gauge };
-  return { shown, metrics: new GroupLagMetrics({ log, observer, table: () => state.table }) };
+  return {
+    shown,
+    metrics: new GroupLagMetrics({ decodeAssignment, log, observer, table: () => state.table }),
+  };
 }
 
 describe("the lag of consumer groups", () => {
@@ -101,7 +105,7 @@ describe("the lag of consumer groups", () => {
   test("lets other work run between the steps", async () => {
     const table = new GroupTable();
     const { metrics } = metricsOf({ table });
-    const offsets = Array.from({ length: 5 * limits.kafkaElementsPerTurn }, () => 0);
+    const offsets = Array.from({ length: 5 * limits.groupElementsPerTurn }, () => 0);
     commit(table, "readers", offsets);
     let turns = 0;
     let isOver = false;

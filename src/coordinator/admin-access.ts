@@ -1,6 +1,6 @@
 import type { GroupTable } from "../groups/index.ts";
 import type { Coordinator } from "./coordinator.ts";
-import { notCoordinating } from "./group-admin-errors.ts";
+import { notCoordinating } from "./admin-errors.ts";
 
 export interface GroupAccessOptions {
   /** The coordinator for Kafka's clients; undefined without a Kafka port. */

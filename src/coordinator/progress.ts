@@ -1,13 +1,15 @@
 /** The partitions of consumer groups: how far behind the group is, and which member has them. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
+import { DEFAULT_TOPIC } from "../base/index.ts";
 import type { TopicPartition } from "../base/index.ts";
 import { CONSUMER } from "../groups/index.ts";
 import type { GroupPartition, GroupTable } from "../groups/index.ts";
 import type { ClusterCommitLog } from "../service/index.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
 import * as limits from "./limits.ts";
-import { WireReader } from "./wire.ts";
+
+/** The partitions in the assignment of a member; of a malformed one, those before the fault. */
+export type DecodeAssignment = (assignment: Uint8Array) => Iterable<TopicPartition>;
 
 export interface Progress extends TopicPartition {
   /** Null if the group has no position in the partition. */
@@ -33,11 +35,13 @@ export function positionOf(stored: { readonly offset: number } | undefined): num
 export class ProgressReader {
   readonly #log: ClusterCommitLog;
   readonly #table: GroupTable;
+  readonly #decodeAssignment: DecodeAssignment;
   #steps = 0;
 
-  constructor(log: ClusterCommitLog, table: GroupTable) {
+  constructor(log: ClusterCommitLog, table: GroupTable, decodeAssignment: DecodeAssignment) {
     this.#log = log;
     this.#table = table;
+    this.#decodeAssignment = decodeAssignment;
   }
 
   /** Visits each existing partition in which the group has a position or a member, once. */
@@ -55,7 +59,7 @@ export class ProgressReader {
     const isConsumer = this.#table.protocolType(groupId) === CONSUMER;
     const members = isConsumer ? this.#table.group(groupId)?.members : undefined;
     for (const { id, assignment } of members ?? []) {
-      for (const { topic, partition } of partitionsIn(assignment)) {
+      for (const { topic, partition } of this.#decodeAssignment(assignment)) {
         if (this.#isTurnOver()) await nextTurn();
         const topicId = this.#idOf(topic);
         if (topicId !== undefined) visitOnce({ topicId, partition }, id);
@@ -68,7 +72,7 @@ export class ProgressReader {
   }
 
   #isTurnOver(): boolean {
-    return ++this.#steps % limits.kafkaElementsPerTurn === 0;
+    return ++this.#steps % limits.groupElementsPerTurn === 0;
   }
 
   #idOf(topic: string): number | undefined {
@@ -92,26 +96,5 @@ export class ProgressReader {
   get #default(): TopicOffsets {
     const { lowestOffset, highWatermark: nextOffset } = this.#log;
     return { name: DEFAULT_TOPIC, partitions: [{ lowestOffset, nextOffset }] };
-  }
-}
-
-/**
- * Reads an assignment of Kafka's consumers: version i16 · topics i32, then for each its name and its
- * partitions · bytes of the client. The members write it themselves, so it can be anything.
- */
-function* partitionsIn(assignment: Uint8Array): Generator<TopicPartition, void> {
-  if (assignment.length === 0) return;
-  const { buffer, byteOffset, length } = assignment;
-  const reader = new WireReader(Buffer.from(buffer, byteOffset, length));
-  try {
-    reader.int16();
-    for (let topics = reader.arrayLength(false, 6); topics > 0; topics--) {
-      const topic = reader.string(false);
-      for (let left = reader.arrayLength(false, 4); left > 0; left--) {
-        yield { topic, partition: reader.int32() };
-      }
-    }
-  } catch (error) {
-    if (ProglogError.from(error).code !== "INVALID_ARGUMENT") throw error;
   }
 }

@@ -16,9 +16,9 @@ import {
   OFFSET_FETCH,
   PRODUCE,
 } from "../../src/kafka/messages/index.ts";
-import { Lease } from "../../src/kafka/pool.ts";
-import type { Pool } from "../../src/kafka/pool.ts";
-import { processRoom } from "../../src/kafka/room.ts";
+import { Lease } from "../../src/kafka/memory-pool.ts";
+import type { Pool } from "../../src/kafka/memory-pool.ts";
+import { processRoom } from "../../src/kafka/request-memory.ts";
 import { startTestServer } from "../../src/testing/index.ts";
 import type { TestServer } from "../../src/testing/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";

@@ -3,19 +3,20 @@ import { DEFAULT_TOPIC, ProglogError, unknownPartition, unknownTopic } from "../
 import type { CommittedPartition, GroupDescription, ListedGroup } from "../groups/index.ts";
 import { firstAtTime } from "../service/index.ts";
 import type { CallAccess, ClusterCommitLog, CommitLog, GroupControl } from "../service/index.ts";
-import type { GroupClient } from "./coordinator.ts";
-import type { GroupAccess, LoadedGroups } from "./group-admin-access.ts";
+import type { GroupAccess, LoadedGroups } from "./admin-access.ts";
 import {
   errorOf,
   notCoordinating,
   searchTooLong,
   unknownGroup,
   withoutOffsets,
-} from "./group-admin-errors.ts";
-import { byText, Firsts } from "./group-admin-firsts.ts";
-import { positionOf, ProgressReader } from "./group-admin-partitions.ts";
+} from "./admin-errors.ts";
+import type { GroupClient } from "./coordinator.ts";
+import { byText, Firsts } from "./firsts.ts";
 import { DEFAULT_TOPIC_ID } from "./group-log.ts";
 import * as limits from "./limits.ts";
+import { positionOf, ProgressReader } from "./progress.ts";
+import type { DecodeAssignment } from "./progress.ts";
 
 type Asked<Name extends keyof GroupControl> = Parameters<GroupControl[Name]>[0];
 type Answered<Name extends keyof GroupControl> = Awaited<ReturnType<GroupControl[Name]>>;
@@ -34,10 +35,12 @@ const NO_GENERATION = -1;
 export class GroupAdmin implements GroupControl {
   readonly #log: ClusterCommitLog;
   readonly #access: GroupAccess;
+  readonly #decodeAssignment: DecodeAssignment;
 
-  constructor(log: ClusterCommitLog, access: GroupAccess) {
+  constructor(log: ClusterCommitLog, access: GroupAccess, decodeAssignment: DecodeAssignment) {
     this.#log = log;
     this.#access = access;
+    this.#decodeAssignment = decodeAssignment;
   }
 
   async list(
@@ -52,7 +55,7 @@ export class GroupAdmin implements GroupControl {
       const first = new Firsts<ListedGroup>(count + 1, (a, b) => byText(a.groupId, b.groupId));
       let seen = 0;
       for (const group of coordinator.list()) {
-        if (++seen % limits.kafkaElementsPerTurn === 0) await nextTurn();
+        if (++seen % limits.groupElementsPerTurn === 0) await nextTurn();
         const { groupId: name } = group;
         const isLater = after === undefined || name > after;
         if (isLater && name.startsWith(prefix) && coordinator.isListedFor(name, access))
@@ -60,7 +63,7 @@ export class GroupAdmin implements GroupControl {
       }
       const found = first.take();
       const groups: Answered<"list">["groups"][number][] = [];
-      const progress = new ProgressReader(this.#log, table);
+      const progress = new ProgressReader(this.#log, table, this.#decodeAssignment);
       let bytes = 0;
       for (const { groupId: name, groupState: state } of found.slice(0, count)) {
         bytes += ELEMENT_BYTES + Buffer.byteLength(name);
@@ -95,11 +98,14 @@ export class GroupAdmin implements GroupControl {
       let count = 0;
       let lagRecords = 0;
       const isStable = group.groupState === "Stable";
-      await new ProgressReader(this.#log, table).forEach(name, (progress) => {
-        count += 1;
-        lagRecords += progress.lagRecords;
-        first.add(isStable ? progress : { ...progress, member: null });
-      });
+      await new ProgressReader(this.#log, table, this.#decodeAssignment).forEach(
+        name,
+        (progress) => {
+          count += 1;
+          lagRecords += progress.lagRecords;
+          first.add(isStable ? progress : { ...progress, member: null });
+        },
+      );
       const members = fitting<Member>(
         group.members.map((member) => ({
           id: member.memberId,

@@ -1,0 +1,50 @@
+import { assert } from "../base/index.ts";
+import type { GroupControl } from "../service/index.ts";
+import { GroupAccess } from "./admin-access.ts";
+import { GroupAdmin } from "./admin.ts";
+import { Coordinator } from "./coordinator.ts";
+import type { CoordinatorOptions } from "./coordinator.ts";
+import { GroupLagMetrics } from "./lag-metrics.ts";
+import type { DecodeAssignment } from "./progress.ts";
+
+export interface GroupServiceOptions extends CoordinatorOptions {
+  readonly decodeAssignment: DecodeAssignment;
+}
+
+/** The consumer groups of a server: the coordinator for their members, the commands of operators, and the metrics. */
+export class GroupService {
+  /** Answers the commands of operators, also without `start`. */
+  readonly admin: GroupControl;
+  readonly #options: GroupServiceOptions;
+  readonly #lag: GroupLagMetrics;
+  #coordinator: Coordinator | undefined;
+
+  constructor(options: GroupServiceOptions) {
+    this.#options = options;
+    const { log, observer, decodeAssignment } = options;
+    const access = new GroupAccess({
+      running: () => this.#coordinator,
+      open: () => new Coordinator(options),
+    });
+    this.admin = new GroupAdmin(log, access, decodeAssignment);
+    const table = () => this.#coordinator?.table;
+    this.#lag = new GroupLagMetrics({ log, observer, decodeAssignment, table });
+  }
+
+  /** Coordinates from now on whenever this server leads. Call it only if members can reach this server. */
+  start(): Coordinator {
+    assert(this.#coordinator === undefined, "the coordinator starts once");
+    this.#coordinator = new Coordinator(this.#options);
+    return this.#coordinator;
+  }
+
+  updateMetrics(): Promise<void> {
+    this.#coordinator?.updateUsage();
+    return this.#lag.update();
+  }
+
+  /** Answers the requests that wait for other members, and coordinates no more. */
+  close(): void {
+    this.#coordinator?.close();
+  }
+}

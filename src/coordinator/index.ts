@@ -1,0 +1,18 @@
+/**
+ * # coordinator: consumer groups on the leader
+ *
+ * `groups` decides about members, rebalances and offsets. This folder drives it, as `replica` drives `raft`: it adds the
+ * clock and the permissions, and stores the groups in the internal topic `__proglog_groups`. It also answers the commands
+ * of operators about groups, and reports their lag.
+ *
+ * Invariants:
+ *
+ * - Only the leader coordinates. A new leader reads the stored groups before it answers.
+ * - Each append states its offset, so a former leader cannot overwrite the groups of the next one.
+ * - Session timers run only after `GroupService.start`. Members cannot send heartbeats to a server without a port for them.
+ *
+ * This folder knows no wire protocol: `kafka` decodes the requests and the assignments.
+ */
+export type { Coordinator, GroupClient } from "./coordinator.ts";
+export { DEFAULT_TOPIC_ID } from "./group-log.ts";
+export { GroupService } from "./group-service.ts";

@@ -1,0 +1,22 @@
+export * from "../groups/limits.ts";
+export * from "../service/limits.ts";
+
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** Groups, partitions or stored entries that are processed in one turn of the event loop. */
+export const groupElementsPerTurn = 1_000;
+/** The change of the groups' size after which the usage of the shares is computed again. */
+export const groupUsageStepBytes: number = 16 * KiB;
+/** Entries about groups, after which the whole table is stored, beyond twice its size. */
+export const groupTableEveryBytes: number = 1 * MiB;
+/** The pause before a coordinator reads the groups again after a failed append. */
+export const groupReloadPauseMs = 100;
+
+/** Consumer groups in one answer to an operator, and partitions of one group. */
+export const groupsListedMax = 1_000;
+export const groupPartitionsShownMax = 10_000;
+/** The approximate size of such an answer. */
+export const groupAnswerBytesMax: number = 1 * MiB;
+/** The name of a group in the label of a metric. Names with the same beginning share it. */
+export const groupLabelCharsMax = 249;
