@@ -86,13 +86,18 @@ export * from "./input/text.ts";
 export * from "./topic.ts";
 export {
   checkTopicSettings,
+  DEFAULT_PARTITIONS,
+  EFFECTIVE_SETTINGS,
   hasAppendTimes,
   isDeletedWhenEmpty,
   retentionOf,
   settingInteger,
   settingItems,
+  settingOf,
   settingsFromStore,
   settingsToStore,
+  topicSettingNames,
+  type StoredSettingName,
   type TopicRetentionRule,
 } from "./topic-settings.ts";
 export { Semaphore } from "./semaphore.ts";

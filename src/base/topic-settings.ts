@@ -2,6 +2,14 @@ import { ProglogError } from "./errors.ts";
 import { batchBytesMax, topicSettingsBytesMax } from "./limits.ts";
 import type { TopicSettings } from "./topic.ts";
 
+/** The partitions of a new topic, unless its creator states their number. */
+export const DEFAULT_PARTITIONS = 1;
+
+/** The value of a setting that is in force for a topic. */
+export function settingOf(settings: TopicSettings, name: EffectiveSettingName): string {
+  return settings[name] ?? EFFECTIVE_SETTINGS[name].fallback;
+}
+
 /** How much of a partition is kept; −1 keeps everything. */
 export interface TopicRetentionRule {
   readonly retentionMs: number;
@@ -10,29 +18,31 @@ export interface TopicRetentionRule {
 
 /** As in Kafka, retention applies only if `cleanup.policy` includes `delete`, which is the default. */
 function allowsDeletion(settings: TopicSettings): boolean {
-  return settings["cleanup.policy"]?.includes("delete") ?? true;
+  return settingOf(settings, "cleanup.policy").includes("delete");
 }
 
 export function retentionOf(settings: TopicSettings): TopicRetentionRule {
   if (!allowsDeletion(settings)) return { retentionMs: -1, retentionBytes: -1 };
-  const { "retention.ms": ms, "retention.bytes": bytes } = settings;
-  return { retentionMs: limitOf(ms), retentionBytes: limitOf(bytes) };
+  return {
+    retentionMs: limitOf(settingOf(settings, "retention.ms")),
+    retentionBytes: limitOf(settingOf(settings, "retention.bytes")),
+  };
 }
 
 /** No age and no size reaches 2^53. */
-function limitOf(value = "-1"): number {
+function limitOf(value: string): number {
   const limit = Number(value);
   return limit >= 0 && limit < Number.MAX_SAFE_INTEGER ? limit : -1;
 }
 
 /** Whether a topic is deleted when all its records were removed. */
 export function isDeletedWhenEmpty(settings: TopicSettings): boolean {
-  return settings["delete.when.empty"] === "true";
+  return settingOf(settings, "delete.when.empty") === "true";
 }
 
 /** Whether records get the time of their append instead of the producer's. */
 export function hasAppendTimes(settings: TopicSettings): boolean {
-  return settings["message.timestamp.type"] === "LogAppendTime";
+  return settingOf(settings, "message.timestamp.type") === "LogAppendTime";
 }
 
 /** The items of a list, as Kafka reads them: without spaces around them, and each once. */
@@ -49,7 +59,19 @@ export function settingInteger(text: string, bits: 32 | 64): bigint | undefined 
   return BigInt.asIntN(bits, number) === number ? number : undefined;
 }
 
-interface SettingType {
+type EffectiveSettingName =
+  | "retention.ms"
+  | "retention.bytes"
+  | "max.message.bytes"
+  | "cleanup.policy"
+  | "message.timestamp.type"
+  | "delete.when.empty";
+
+interface EffectiveSetting {
+  /** Kafka's name of the type. */
+  readonly type: "boolean" | "string" | "int" | "long" | "list";
+  /** The value for a topic that does not set it. */
+  readonly fallback: string;
   /** The one spelling of a value that readers of the setting see; undefined if it is not accepted. */
   readonly parse: (value: string) => string | undefined;
   readonly what: string;
@@ -75,46 +97,101 @@ function oneOf(value: string, values: readonly string[]): string | undefined {
 
 const POLICIES = ["delete", "compact"];
 
-/**
- * The settings with an effect, and what they accept, which is what Kafka accepts. Others are only
- * stored and shown, because Kafka's tools set them.
- */
-const TYPED: ReadonlyMap<string, SettingType> = new Map(
-  Object.entries<SettingType>({
-    "retention.ms": {
-      parse: integer(64, -1),
-      what: "a number of milliseconds, or -1 to keep records for ever",
-      substitute: within(-1, Number.MAX_SAFE_INTEGER),
+/** The settings with an effect, and what they accept, which is what Kafka accepts. */
+export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, EffectiveSetting>> = {
+  "retention.ms": {
+    type: "long",
+    fallback: "-1",
+    parse: integer(64, -1),
+    what: "a number of milliseconds, or -1 to keep records for ever",
+    substitute: within(-1, Number.MAX_SAFE_INTEGER),
+  },
+  "retention.bytes": {
+    type: "long",
+    fallback: "-1",
+    parse: integer(64),
+    what: "a number of bytes, or -1 to keep everything",
+    substitute: within(-1, Number.MAX_SAFE_INTEGER),
+  },
+  "max.message.bytes": {
+    type: "int",
+    fallback: String(batchBytesMax),
+    parse: integer(32, 0),
+    what: "a number of bytes below 2^31",
+    substitute: within(1, batchBytesMax),
+  },
+  "cleanup.policy": {
+    type: "list",
+    fallback: "delete",
+    parse: (value) => {
+      const items = settingItems(value);
+      return items.every((item) => POLICIES.includes(item)) ? items.join(",") : undefined;
     },
-    "retention.bytes": {
-      parse: integer(64),
-      what: "a number of bytes, or -1 to keep everything",
-      substitute: within(-1, Number.MAX_SAFE_INTEGER),
-    },
-    "max.message.bytes": {
-      parse: integer(32, 0),
-      what: "a number of bytes below 2^31",
-      substitute: within(1, batchBytesMax),
-    },
-    "cleanup.policy": {
-      parse: (value) => {
-        const items = settingItems(value);
-        return items.every((item) => POLICIES.includes(item)) ? items.join(",") : undefined;
-      },
-      what: 'a list of "delete" and "compact"',
-      substitute: (parsed) => parsed || "compact",
-    },
-    "message.timestamp.type": {
-      parse: (value) => oneOf(value.trim(), ["CreateTime", "LogAppendTime"]),
-      what: '"CreateTime" or "LogAppendTime"',
-      substitute: () => "CreateTime",
-    },
-    "delete.when.empty": {
-      parse: (value) => oneOf(value.trim().toLowerCase(), ["true", "false"]),
-      what: '"true" or "false"',
-    },
-  }),
-);
+    what: 'a list of "delete" and "compact"',
+    substitute: (parsed) => parsed || "compact",
+  },
+  "message.timestamp.type": {
+    type: "string",
+    fallback: "CreateTime",
+    parse: (value) => oneOf(value.trim(), ["CreateTime", "LogAppendTime"]),
+    what: '"CreateTime" or "LogAppendTime"',
+    substitute: () => "CreateTime",
+  },
+  "delete.when.empty": {
+    type: "boolean",
+    fallback: "false",
+    parse: (value) => oneOf(value.trim().toLowerCase(), ["true", "false"]),
+    what: '"true" or "false"',
+  },
+};
+
+/** For names from outside, which may be those of properties of every object. */
+const BY_NAME: ReadonlyMap<string, EffectiveSetting> = new Map(Object.entries(EFFECTIVE_SETTINGS));
+
+/** The other settings of a topic in Kafka 4.4. They are only stored and shown, because Kafka's tools set them. */
+const STORED_SETTINGS = [
+  "compression.gzip.level",
+  "compression.lz4.level",
+  "compression.type",
+  "compression.zstd.level",
+  "delete.retention.ms",
+  "errors.deadletterqueue.group.enable",
+  "file.delete.delay.ms",
+  "flush.messages",
+  "flush.ms",
+  "follower.replication.throttled.replicas",
+  "index.interval.bytes",
+  "internal.segment.bytes",
+  "leader.replication.throttled.replicas",
+  "local.retention.bytes",
+  "local.retention.ms",
+  "max.compaction.lag.ms",
+  "max.decompressed.message.bytes",
+  "message.timestamp.after.max.ms",
+  "message.timestamp.before.max.ms",
+  "message.timestamp.difference.max.ms",
+  "min.cleanable.dirty.ratio",
+  "min.compaction.lag.ms",
+  "min.insync.replicas",
+  "preallocate",
+  "remote.copy.lag.bytes",
+  "remote.copy.lag.ms",
+  "remote.log.copy.disable",
+  "remote.log.delete.on.disable",
+  "remote.storage.enable",
+  "segment.bytes",
+  "segment.index.bytes",
+  "segment.jitter.ms",
+  "segment.ms",
+  "unclean.leader.election.enable",
+] as const;
+export type StoredSettingName = (typeof STORED_SETTINGS)[number];
+
+/** The names of all known settings, with an effect or without, in alphabetical order. */
+export function topicSettingNames(): (EffectiveSettingName | StoredSettingName)[] {
+  const effective = Object.keys(EFFECTIVE_SETTINGS) as EffectiveSettingName[];
+  return [...effective, ...STORED_SETTINGS].sort();
+}
 
 /**
  * The settings as a topic has them: each value with an effect in its one spelling. Throws
@@ -139,12 +216,12 @@ function checkValue(name: string, value: unknown): string {
       `the setting ${name} of a topic must be a text like "1000", not a ${typeof value}`,
     );
   }
-  const type = TYPED.get(name);
-  if (type === undefined) return value;
-  const parsed = type.parse(value);
+  const setting = BY_NAME.get(name);
+  if (setting === undefined) return value;
+  const parsed = setting.parse(value);
   if (parsed !== undefined) return parsed;
   throw invalid(
-    `the setting ${name} of a topic must be ${type.what}, not "${value.slice(0, 100)}"`,
+    `the setting ${name} of a topic must be ${setting.what}, not "${value.slice(0, 100)}"`,
   );
 }
 
@@ -157,7 +234,7 @@ const EXACT = ".exact";
  */
 export function settingsToStore(settings: TopicSettings): TopicSettings {
   const stored = { ...settings };
-  for (const [name, { parse, substitute }] of TYPED) {
+  for (const [name, { parse, substitute }] of BY_NAME) {
     const value = settings[name];
     if (value === undefined || substitute === undefined) continue;
     // Release 0.2.0 has stored other spellings, such as "007".
@@ -171,7 +248,7 @@ export function settingsToStore(settings: TopicSettings): TopicSettings {
 /** Reverses `settingsToStore`. If release 0.2.0 has changed a setting since, its value counts. */
 export function settingsFromStore(stored: TopicSettings): TopicSettings {
   let settings = stored;
-  for (const [name, { parse, substitute }] of TYPED) {
+  for (const [name, { parse, substitute }] of BY_NAME) {
     if (stored[name + EXACT] === undefined) continue;
     const { [name + EXACT]: quoted = "", ...rest } = settings;
     const exact = parse(quoted.slice(1, -1));

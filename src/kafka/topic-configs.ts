@@ -1,4 +1,5 @@
-import { settingInteger } from "../base/index.ts";
+import { EFFECTIVE_SETTINGS, settingInteger, topicSettingNames } from "../base/index.ts";
+import type { StoredSettingName } from "../base/index.ts";
 import * as limits from "./limits.ts";
 
 /** Types of settings in DescribeConfigs. */
@@ -51,68 +52,74 @@ function missing(reason: string): TopicConfig {
 
 const CODECS = ["uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"];
 
-/**
- * The settings of a topic in Kafka 4.4, with the values that describe this server. The log checks
- * those with an effect; the others are stored and shown, because tools set them.
- */
-export const TOPIC_CONFIGS: ReadonlyMap<string, TopicConfig> = new Map(
-  Object.entries({
-    "cleanup.policy": config("list", "delete"),
-    "compression.gzip.level": config("int", -1),
-    "compression.lz4.level": config("int", 9),
-    "compression.type": {
-      ...config("string", "producer"),
-      problem: (value: string) =>
-        CODECS.includes(value) ? undefined : `it must be one of ${CODECS.join(", ")}`,
-    },
-    "compression.zstd.level": config("int", 3),
-    "delete.retention.ms": config("long", 86_400_000),
-    "errors.deadletterqueue.group.enable": missing("there are no share groups"),
-    "file.delete.delay.ms": config("long", 60_000),
-    "flush.messages": config("long", 1),
-    "flush.ms": config("long", 0),
-    "follower.replication.throttled.replicas": config("list", ""),
-    "index.interval.bytes": config("int", 4_096),
-    "leader.replication.throttled.replicas": config("list", ""),
-    "local.retention.bytes": config("long", -2),
-    "local.retention.ms": config("long", -2),
-    "max.compaction.lag.ms": config("long", LONG_MAX),
-    "max.decompressed.message.bytes": config("int", 2_147_483_639),
-    "max.message.bytes": config("int", limits.batchBytesMax),
-    "message.timestamp.after.max.ms": config("long", LONG_MAX),
-    "message.timestamp.before.max.ms": config("long", LONG_MAX),
-    // Until Kafka 3.9.
-    "message.timestamp.difference.max.ms": config("long", LONG_MAX),
-    "message.timestamp.type": config("string", "CreateTime"),
-    "min.cleanable.dirty.ratio": config("double", 0.5),
-    "min.compaction.lag.ms": config("long", 0),
-    "min.insync.replicas": config("int", ""),
-    preallocate: config("boolean", false),
-    "remote.copy.lag.bytes": config("long", 0),
-    "remote.copy.lag.ms": config("long", 0),
-    "remote.log.copy.disable": config("boolean", false),
-    "remote.log.delete.on.disable": config("boolean", false),
-    "remote.storage.enable": missing("there is no remote storage"),
-    "retention.bytes": config("long", -1),
-    "retention.ms": config("long", -1),
-    "segment.bytes": config("int", limits.segmentBytesMax),
-    "segment.index.bytes": config("int", 10_485_760),
-    "segment.jitter.ms": config("long", 0),
-    "segment.ms": config("long", 604_800_000),
-    "unclean.leader.election.enable": config("boolean", false),
-  }),
-);
-
-/** Whether the setting has several values, separated by commas. */
-export function isListConfig(name: string): boolean {
-  return TOPIC_CONFIGS.get(name)?.type === TYPE.list;
-}
+/** The settings without an effect, with the values that describe this server. */
+const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
+  "compression.gzip.level": config("int", -1),
+  "compression.lz4.level": config("int", 9),
+  "compression.type": {
+    ...config("string", "producer"),
+    problem: (value: string) =>
+      CODECS.includes(value) ? undefined : `it must be one of ${CODECS.join(", ")}`,
+  },
+  "compression.zstd.level": config("int", 3),
+  "delete.retention.ms": config("long", 86_400_000),
+  "errors.deadletterqueue.group.enable": missing("there are no share groups"),
+  "file.delete.delay.ms": config("long", 60_000),
+  "flush.messages": config("long", 1),
+  "flush.ms": config("long", 0),
+  "follower.replication.throttled.replicas": config("list", ""),
+  "index.interval.bytes": config("int", 4_096),
+  "internal.segment.bytes": config("int", ""),
+  "leader.replication.throttled.replicas": config("list", ""),
+  "local.retention.bytes": config("long", -2),
+  "local.retention.ms": config("long", -2),
+  "max.compaction.lag.ms": config("long", LONG_MAX),
+  "max.decompressed.message.bytes": config("int", 2_147_483_639),
+  "message.timestamp.after.max.ms": config("long", LONG_MAX),
+  "message.timestamp.before.max.ms": config("long", LONG_MAX),
+  // Until Kafka 3.9.
+  "message.timestamp.difference.max.ms": config("long", LONG_MAX),
+  "min.cleanable.dirty.ratio": config("double", 0.5),
+  "min.compaction.lag.ms": config("long", 0),
+  "min.insync.replicas": config("int", ""),
+  preallocate: config("boolean", false),
+  "remote.copy.lag.bytes": config("long", 0),
+  "remote.copy.lag.ms": config("long", 0),
+  "remote.log.copy.disable": config("boolean", false),
+  "remote.log.delete.on.disable": config("boolean", false),
+  "remote.storage.enable": missing("there is no remote storage"),
+  "segment.bytes": config("int", limits.segmentBytesMax),
+  "segment.index.bytes": config("int", 10_485_760),
+  "segment.jitter.ms": config("long", 0),
+  "segment.ms": config("long", 604_800_000),
+  "unclean.leader.election.enable": config("boolean", false),
+};
 
 /**
  * Settings that are shown only if a topic has them: ours that deletes a topic with its last record,
  * and Kafka's for tests with small segments.
  */
 const UNLISTED: ReadonlySet<string> = new Set(["delete.when.empty", "internal.segment.bytes"]);
+
+function isStored(name: string): name is StoredSettingName {
+  return Object.hasOwn(STORED, name);
+}
+
+/** The settings that are shown for every topic. Of those with an effect, only the type is checked here. */
+export const TOPIC_CONFIGS: ReadonlyMap<string, TopicConfig> = new Map(
+  topicSettingNames()
+    .filter((name) => !UNLISTED.has(name))
+    .map((name) => {
+      if (isStored(name)) return [name, STORED[name]];
+      const { type, fallback } = EFFECTIVE_SETTINGS[name];
+      return [name, config(type, fallback)];
+    }),
+);
+
+/** Whether the setting has several values, separated by commas. */
+export function isListConfig(name: string): boolean {
+  return TOPIC_CONFIGS.get(name)?.type === TYPE.list;
+}
 
 /** Why a topic cannot have a setting; undefined if it can. The log checks the values of some others. */
 export function configProblem(

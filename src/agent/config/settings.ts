@@ -1,5 +1,5 @@
 import { hostname } from "node:os";
-import { ProglogError } from "../../base/index.ts";
+import { DEFAULT_PARTITIONS, ProglogError } from "../../base/index.ts";
 import type { LogLevel } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { defaultDataDir } from "./default-data-dir.ts";
@@ -190,7 +190,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     description:
       "partitions of a topic that a Kafka client creates on first use, or without stating their number",
     schema: values.positiveCount(limits.topicPartitionsMax),
-    fallback: () => 1,
+    fallback: () => DEFAULT_PARTITIONS,
   },
   kafkaTopicRetentionMs: {
     argument: "<duration>",

@@ -1,6 +1,6 @@
 import { InvalidArgumentError } from "commander";
 import type { Command } from "commander";
-import { GROUPS_TOPIC, ProglogError, retentionOf } from "../../base/index.ts";
+import { DEFAULT_PARTITIONS, GROUPS_TOPIC, ProglogError, retentionOf } from "../../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../../client/index.ts";
 import { addressOf, connectTo, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
 import { addOperatorCommand, clientOf, setting } from "../operator.ts";
@@ -32,7 +32,7 @@ export function define(command: Command, run: Run): void {
 
   const create = add("create", "create a topic", async (context, options, name) => {
     await using cluster = clientOf(context, options);
-    const { partitions = 1 } = options;
+    const { partitions = DEFAULT_PARTITIONS } = options;
     const { signal, json, out } = context;
     await cluster.ask(
       "CreateTopic",
@@ -43,7 +43,7 @@ export function define(command: Command, run: Run): void {
     else out.line(`${name} was created`);
   });
   create.argument("<name>", "name of the topic", topicName);
-  addSettings(create, "number of partitions (default: 1)");
+  addSettings(create, `number of partitions (default: ${DEFAULT_PARTITIONS})`);
 
   const set = add(
     "set",

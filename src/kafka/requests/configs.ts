@@ -1,4 +1,10 @@
-import { DEFAULT_TOPIC, isTopicName, settingItems, unknownTopic } from "../../base/index.ts";
+import {
+  DEFAULT_TOPIC,
+  isTopicName,
+  settingItems,
+  settingOf,
+  unknownTopic,
+} from "../../base/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
@@ -142,8 +148,8 @@ function brokerConfigs(call: KafkaCall, votersCount: number): Config[] {
     "default.replication.factor": String(votersCount),
     "delete.topic.enable": "true",
     "inter.broker.protocol.version": "3.9-IV0",
-    "log.retention.bytes": settings["retention.bytes"] ?? "-1",
-    "log.retention.ms": settings["retention.ms"] ?? "-1",
+    "log.retention.bytes": settingOf(settings, "retention.bytes"),
+    "log.retention.ms": settingOf(settings, "retention.ms"),
     "num.partitions": String(partitions),
   };
   const rest = { readOnly: true, configSource: SOURCE.default, isSensitive: false };
@@ -228,7 +234,9 @@ async function alterEach<Asked extends Resource>(
     const changed = change(resource, present);
     // The log takes the removal of an empty list for that list, so the default is set instead.
     const isReset = present["cleanup.policy"] === "" && changed["cleanup.policy"] === null;
-    const settings = isReset ? { ...changed, "cleanup.policy": "delete" } : changed;
+    const settings = isReset
+      ? { ...changed, "cleanup.policy": settingOf({}, "cleanup.policy") }
+      : changed;
     checkSettings(settings, votersCount);
     if (!validateOnly) {
       const request = { name, partitions: 0, settings: settingsForLog(settings) };

@@ -2,6 +2,7 @@ import {
   checkPartitionCount,
   checkTopicName,
   checkTopicSettings,
+  DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
   ProglogError,
   unknownTopic,
@@ -42,7 +43,7 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
   if (name === DEFAULT_TOPIC) throw aboutDefault();
   if (request.kind === "create") {
     if (topics.named(name) !== undefined) throw exists(name);
-    const { partitions = 1 } = request;
+    const { partitions = DEFAULT_PARTITIONS } = request;
     checkPartitionCount(partitions);
     const settings = checkTopicSettings(request.settings ?? {});
     checkRoom(topics, partitions);
