@@ -1,10 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ControlMethods } from "./control-codec.ts";
-import { CONTROL_CODECS } from "./control-codec.ts";
+import { CONTROL_METHODS } from "./control-codec.ts";
 
 test("requests and answers about consumer groups are decoded as they were encoded", () => {
-  const { ListGroups, DescribeGroup, ResetGroup, DeleteGroup } = CONTROL_CODECS;
+  const { ListGroups, DescribeGroup, ResetGroup, DeleteGroup } = CONTROL_METHODS;
   const log = "";
   for (const after of [undefined, "", "é 🍏"]) {
     const request = { prefix: "a", after, limit: 7, log };
@@ -56,7 +56,7 @@ test("requests and answers about consumer groups are decoded as they were encode
 });
 
 test("a reset without a valid position is refused", () => {
-  const { ResetGroup, DeleteGroup } = CONTROL_CODECS;
+  const { ResetGroup, DeleteGroup } = CONTROL_METHODS;
   const request = { group: "g", topic: "t", log: "" };
   const invalid = { code: "INVALID_ARGUMENT" };
   for (const to of [-1, 0.5, new Date(NaN)]) {

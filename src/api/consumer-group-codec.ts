@@ -1,8 +1,8 @@
-/** Codecs of the methods of `cluster.v1` for the consumer groups of Kafka clients. */
+/** The methods of `cluster.v1` for the consumer groups of Kafka clients. */
 import { ProglogError } from "../base/index.ts";
 import * as wire from "./gen/cluster/v1/cluster_pb.ts";
 import { decode, encode, safe } from "./messages.ts";
-import type { MethodCodec } from "./messages.ts";
+import type { MethodRow } from "./messages.ts";
 
 export interface ListGroupsRequest {
   readonly prefix: string;
@@ -106,15 +106,17 @@ export interface ConsumerGroupMethods {
 /** The latest time that a `Date` can have. */
 const DATE_MS_MAX = 8.64e15;
 
-type Codecs = {
-  readonly [Name in keyof ConsumerGroupMethods]: MethodCodec<
+type Rows = {
+  readonly [Name in keyof ConsumerGroupMethods]: MethodRow<
     ConsumerGroupMethods[Name]["request"],
     ConsumerGroupMethods[Name]["response"]
   >;
 };
 
-export const CONSUMER_GROUP_CODECS: Codecs = {
+export const CONSUMER_GROUP_METHODS: Rows = {
   ListGroups: {
+    scope: "groups",
+    changes: false,
     encodeRequest: ({ after, ...request }) =>
       encode(wire.ListGroupsRequestSchema, {
         ...request,
@@ -145,6 +147,8 @@ export const CONSUMER_GROUP_CODECS: Codecs = {
     },
   },
   DescribeGroup: {
+    scope: "groups",
+    changes: false,
     encodeRequest: (request) => encode(wire.DescribeGroupRequestSchema, { ...request }),
     decodeRequest: (bytes) => {
       const { group, log } = decode(wire.DescribeGroupRequestSchema, bytes);
@@ -154,6 +158,8 @@ export const CONSUMER_GROUP_CODECS: Codecs = {
     decodeResponse: decodeDetails,
   },
   ResetGroup: {
+    scope: "groups",
+    changes: true,
     encodeRequest: ({ group, topic, partition, to, log }) =>
       encode(wire.ResetGroupRequestSchema, {
         group,
@@ -184,6 +190,8 @@ export const CONSUMER_GROUP_CODECS: Codecs = {
     }),
   },
   DeleteGroup: {
+    scope: "groups",
+    changes: true,
     encodeRequest: (request) => encode(wire.DeleteGroupRequestSchema, { ...request }),
     decodeRequest: (bytes) => {
       const { group, log } = decode(wire.DeleteGroupRequestSchema, bytes);

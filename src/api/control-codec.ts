@@ -1,13 +1,14 @@
-/** Codecs of `cluster.v1`, the operator's API. */
+/**
+ * The methods of `cluster.v1`, the operator's API, with their codecs. For a new method in the proto
+ * file, the compiler demands its types and its row here, its permission, and its handler in the agent.
+ */
 import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { TopicSettings } from "../base/index.ts";
-import { CONSUMER_GROUP_CODECS } from "./consumer-group-codec.ts";
+import { CONSUMER_GROUP_METHODS } from "./consumer-group-codec.ts";
 import type { ConsumerGroupMethods } from "./consumer-group-codec.ts";
 import * as wire from "./gen/cluster/v1/cluster_pb.ts";
 import { decode, encode, safe } from "./messages.ts";
-import type { MethodCodec, Named } from "./messages.ts";
-
-export type { Named } from "./messages.ts";
+import type { MethodRow, Named } from "./messages.ts";
 
 /** The retention of the log; 0 means unlimited. */
 export interface RetentionSettings {
@@ -110,19 +111,29 @@ export interface ControlMethods extends ConsumerGroupMethods {
 }
 export type ControlMethodName = keyof ControlMethods;
 
-export type ControlCodec<Name extends ControlMethodName> = MethodCodec<
+/** `log` names the topic if the scope of the method is `records`. Absent or empty: `default`. */
+export type ControlRequest<Name extends ControlMethodName> = ControlMethods[Name]["request"] & {
+  readonly log?: string | undefined;
+};
+export type ControlResponse<Name extends ControlMethodName> = ControlMethods[Name]["response"];
+
+export type ControlMethod<Name extends ControlMethodName> = MethodRow<
   ControlMethods[Name]["request"],
   ControlMethods[Name]["response"]
 >;
 
-export const CONTROL_CODECS: { readonly [Name in ControlMethodName]: ControlCodec<Name> } = {
+export const CONTROL_METHODS: { readonly [Name in ControlMethodName]: ControlMethod<Name> } = {
   GetStatus: {
+    scope: "cluster",
+    changes: false,
     encodeRequest: ({ log }) => encode(wire.GetStatusRequestSchema, { log }),
     decodeRequest: (bytes) => ({ log: decode(wire.GetStatusRequestSchema, bytes).log }),
     encodeResponse: encodeStatus,
     decodeResponse: decodeStatus,
   },
   TransferLeadership: {
+    scope: "cluster",
+    changes: true,
     encodeRequest: (request) => encode(wire.TransferLeadershipRequestSchema, request),
     decodeRequest: (bytes) => {
       const { to, log } = decode(wire.TransferLeadershipRequestSchema, bytes);
@@ -134,6 +145,8 @@ export const CONTROL_CODECS: { readonly [Name in ControlMethodName]: ControlCode
     }),
   },
   AddMember: {
+    scope: "cluster",
+    changes: true,
     encodeRequest: (request) => encode(wire.AddMemberRequestSchema, request),
     decodeRequest: (bytes) => {
       const { name, log } = decode(wire.AddMemberRequestSchema, bytes);
@@ -146,6 +159,8 @@ export const CONTROL_CODECS: { readonly [Name in ControlMethodName]: ControlCode
     }),
   },
   RemoveMember: {
+    scope: "cluster",
+    changes: true,
     encodeRequest: (request) => encode(wire.RemoveMemberRequestSchema, request),
     decodeRequest: (bytes) => {
       const { name, force, log } = decode(wire.RemoveMemberRequestSchema, bytes);
@@ -158,18 +173,31 @@ export const CONTROL_CODECS: { readonly [Name in ControlMethodName]: ControlCode
     },
   },
   CreateTopic: {
+    scope: "topic",
+    topicOf: ({ name }) => name,
+    allowsInternal: false,
+    changes: true,
     encodeRequest: (request) => encode(wire.CreateTopicRequestSchema, { ...request }),
     decodeRequest: (bytes) => topicRequestOf(decode(wire.CreateTopicRequestSchema, bytes)),
     encodeResponse: () => encode(wire.CreateTopicResponseSchema, {}),
     decodeResponse: () => ({}),
   },
   SetTopic: {
+    scope: "topic",
+    topicOf: ({ name }) => name,
+    allowsInternal: false,
+    changes: true,
     encodeRequest: (request) => encode(wire.SetTopicRequestSchema, { ...request }),
     decodeRequest: (bytes) => topicRequestOf(decode(wire.SetTopicRequestSchema, bytes)),
     encodeResponse: () => encode(wire.SetTopicResponseSchema, {}),
     decodeResponse: () => ({}),
   },
   DeleteTopic: {
+    scope: "topic",
+    topicOf: ({ name }) => name,
+    // Nothing else helps if an internal topic is damaged.
+    allowsInternal: true,
+    changes: true,
     encodeRequest: ({ name, log, topicEpoch = 0 }) =>
       encode(wire.DeleteTopicRequestSchema, { name, log, topicEpoch: BigInt(topicEpoch) }),
     decodeRequest: (bytes) => {
@@ -182,6 +210,8 @@ export const CONTROL_CODECS: { readonly [Name in ControlMethodName]: ControlCode
     decodeResponse: () => ({}),
   },
   SetRetention: {
+    scope: "records",
+    changes: true,
     encodeRequest: ({ retentionBytes, retentionMs, log }) =>
       encode(wire.SetRetentionRequestSchema, {
         log,
@@ -202,6 +232,8 @@ export const CONTROL_CODECS: { readonly [Name in ControlMethodName]: ControlCode
       retentionFromWire(decode(wire.SetRetentionResponseSchema, bytes).retention),
   },
   DeleteBefore: {
+    scope: "records",
+    changes: true,
     encodeRequest: ({ offset, log, partition = 0 }) =>
       encode(wire.DeleteBeforeRequestSchema, { offset: BigInt(offset), log, partition }),
     decodeRequest: (bytes) => {
@@ -215,6 +247,8 @@ export const CONTROL_CODECS: { readonly [Name in ControlMethodName]: ControlCode
     }),
   },
   EraseRecords: {
+    scope: "records",
+    changes: true,
     encodeRequest: ({ from, to = 0, log, partition = 0 }) =>
       encode(wire.EraseRecordsRequestSchema, {
         from: BigInt(from),
@@ -231,8 +265,17 @@ export const CONTROL_CODECS: { readonly [Name in ControlMethodName]: ControlCode
     encodeResponse: () => encode(wire.EraseRecordsResponseSchema, {}),
     decodeResponse: () => ({}),
   },
-  ...CONSUMER_GROUP_CODECS,
+  ...CONSUMER_GROUP_METHODS,
 };
+
+/** A record with a value for each method. */
+export function mapControlMethods<Value>(
+  valueOf: (name: ControlMethodName) => Value,
+): Record<ControlMethodName, Value> {
+  const names = Object.keys(CONTROL_METHODS) as ControlMethodName[];
+  const entries = names.map((name) => [name, valueOf(name)]);
+  return Object.fromEntries(entries) as Record<ControlMethodName, Value>;
+}
 
 function topicRequestOf(request: Named<TopicSettingsRequest>): Named<TopicSettingsRequest> {
   const { name, partitions, settings, log } = request;

@@ -28,9 +28,29 @@ export function safe(value: bigint, name: string): number {
 export type Named<T> = T & { readonly log: string };
 
 /** The codecs of a method that is called rarely. */
-export interface MethodCodec<Request, Response> {
+interface MethodCodec<Request, Response> {
   readonly encodeRequest: (request: Named<Request>) => Buffer;
   readonly decodeRequest: (bytes: Uint8Array) => Named<Request>;
   readonly encodeResponse: (response: Response) => Buffer;
   readonly decodeResponse: (bytes: Uint8Array) => Response;
 }
+
+/**
+ * What an operator's method is about: the `cluster`, consumer `groups`, the `records` or the retention
+ * of the topic in the field `log`, or a `topic` itself. Except for `records`, `log` names the whole log.
+ */
+type MethodScope<Request> =
+  | { readonly scope: "cluster" | "groups" | "records" }
+  | {
+      readonly scope: "topic";
+      readonly topicOf: (request: Request) => string;
+      /** Whether it may be a topic in which the server stores its own state. */
+      readonly allowsInternal: boolean;
+    };
+
+/** A row of the table of the operator's methods. */
+export type MethodRow<Request, Response> = MethodCodec<Request, Response> &
+  MethodScope<Request> & {
+    /** Only changes are logged: monitoring can repeat the other calls often. */
+    readonly changes: boolean;
+  };

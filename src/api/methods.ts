@@ -1,8 +1,10 @@
 import { toBinary } from "@bufbuild/protobuf";
 import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import type { MethodDefinition } from "@grpc/grpc-js";
+import { mapControlMethods } from "./control-codec.ts";
 import type { ControlMethodName } from "./control-codec.ts";
 import { file_cluster_v1_cluster } from "./gen/cluster/v1/cluster_pb.ts";
+import type { Cluster } from "./gen/cluster/v1/cluster_pb.ts";
 import { file_log_v1_log } from "./gen/log/v1/log_pb.ts";
 
 export const LOG_SERVICE = "log.v1.Log";
@@ -65,25 +67,13 @@ export const LOG_METHODS: Readonly<Record<LogMethodName, LogMethod>> = Object.fr
   ListTopics: method("ListTopics", false, false),
 });
 
-const control = (name: ControlMethodName): LogMethod => method(name, false, false, CLUSTER_SERVICE);
+/** Makes the compiler demand a row of `CONTROL_METHODS` for each method of the proto file. */
+type ProtoMethods = Record<Capitalize<keyof typeof Cluster.method>, LogMethod>;
 
 /** The methods of `cluster.v1.Cluster`. */
-export const CLUSTER_METHODS: Readonly<Record<ControlMethodName, LogMethod>> = Object.freeze({
-  GetStatus: control("GetStatus"),
-  TransferLeadership: control("TransferLeadership"),
-  AddMember: control("AddMember"),
-  RemoveMember: control("RemoveMember"),
-  CreateTopic: control("CreateTopic"),
-  SetTopic: control("SetTopic"),
-  DeleteTopic: control("DeleteTopic"),
-  SetRetention: control("SetRetention"),
-  DeleteBefore: control("DeleteBefore"),
-  EraseRecords: control("EraseRecords"),
-  ListGroups: control("ListGroups"),
-  DescribeGroup: control("DescribeGroup"),
-  ResetGroup: control("ResetGroup"),
-  DeleteGroup: control("DeleteGroup"),
-});
+export const CLUSTER_METHODS: Readonly<Record<ControlMethodName, LogMethod>> = Object.freeze(
+  mapControlMethods((name) => method(name, false, false, CLUSTER_SERVICE)),
+) satisfies ProtoMethods;
 
 /** The methods of both services, whose names are distinct. */
 export const METHODS: Readonly<Record<LogMethodName | ControlMethodName, LogMethod>> =

@@ -1,5 +1,5 @@
-import { CONTROL_CODECS } from "../api/index.ts";
-import type { ControlMethodName, ControlMethods } from "../api/index.ts";
+import { CONTROL_METHODS } from "../api/index.ts";
+import type { ControlMethodName, ControlRequest, ControlResponse } from "../api/index.ts";
 import { ProglogError, reading, unknownOptions } from "../base/index.ts";
 import { Connection } from "./connection/connection.ts";
 import type { CallOptions } from "./connection/connection.ts";
@@ -31,10 +31,10 @@ export class ClusterClient implements AsyncDisposable {
    */
   ask<Name extends ControlMethodName>(
     name: Name,
-    request: ControlMethods[Name]["request"] & { readonly log?: string | undefined },
+    request: ControlRequest<Name>,
     { signal }: CallOptions = {},
-  ): Promise<ControlMethods[Name]["response"]> {
-    const { encodeRequest, decodeResponse } = CONTROL_CODECS[name];
+  ): Promise<ControlResponse<Name>> {
+    const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
     const problem =
       name === "EraseRecords" ? unknownOptions("EraseRecords", request, ERASE_FIELDS) : undefined;
     if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);

@@ -1,24 +1,12 @@
 import type { handleUnaryCall } from "@grpc/grpc-js";
-import { CONTROL_CODECS } from "../api/index.ts";
-import type { ControlCodec, ControlMethodName, ControlMethods } from "../api/index.ts";
+import { CONTROL_METHODS, mapControlMethods } from "../api/index.ts";
+import type { ControlMethod, ControlMethodName } from "../api/index.ts";
 import { checkNotInternal } from "../base/index.ts";
 import type { Observer, ProglogError } from "../base/index.ts";
 import type { ClusterControl } from "../service/index.ts";
 import { checkLogName, statusWith, unary } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import { openCallOf } from "./open-call.ts";
-
-const OF_A_TOPIC: ReadonlySet<ControlMethodName> = new Set([
-  "SetRetention",
-  "DeleteBefore",
-  "EraseRecords",
-]);
-
-const NAMING_A_TOPIC: ReadonlySet<ControlMethodName> = new Set([
-  "CreateTopic",
-  "SetTopic",
-  "DeleteTopic",
-]);
 
 type Handlers = Readonly<Record<ControlMethodName, handleUnaryCall<Buffer, Buffer>>>;
 
@@ -37,22 +25,7 @@ export class ClusterService {
 
   /** The implementation of `CLUSTER_METHODS` for `server.addService`. */
   handlers(): Handlers {
-    return {
-      GetStatus: this.#answering("GetStatus", CONTROL_CODECS.GetStatus),
-      TransferLeadership: this.#answering("TransferLeadership", CONTROL_CODECS.TransferLeadership),
-      AddMember: this.#answering("AddMember", CONTROL_CODECS.AddMember),
-      RemoveMember: this.#answering("RemoveMember", CONTROL_CODECS.RemoveMember),
-      CreateTopic: this.#answering("CreateTopic", CONTROL_CODECS.CreateTopic),
-      SetTopic: this.#answering("SetTopic", CONTROL_CODECS.SetTopic),
-      DeleteTopic: this.#answering("DeleteTopic", CONTROL_CODECS.DeleteTopic),
-      SetRetention: this.#answering("SetRetention", CONTROL_CODECS.SetRetention),
-      DeleteBefore: this.#answering("DeleteBefore", CONTROL_CODECS.DeleteBefore),
-      EraseRecords: this.#answering("EraseRecords", CONTROL_CODECS.EraseRecords),
-      ListGroups: this.#answering("ListGroups", CONTROL_CODECS.ListGroups),
-      DescribeGroup: this.#answering("DescribeGroup", CONTROL_CODECS.DescribeGroup),
-      ResetGroup: this.#answering("ResetGroup", CONTROL_CODECS.ResetGroup),
-      DeleteGroup: this.#answering("DeleteGroup", CONTROL_CODECS.DeleteGroup),
-    };
+    return mapControlMethods((name) => this.#answering(name));
   }
 
   /** Rejects further changes. `GetStatus` is still answered. */
@@ -60,25 +33,24 @@ export class ClusterService {
     this.#stopped = error;
   }
 
-  #answering<Name extends ControlMethodName>(
-    name: Name,
-    { decodeRequest, encodeResponse }: ControlCodec<Name>,
-  ): handleUnaryCall<Buffer, Buffer> {
+  #answering<Name extends ControlMethodName>(name: Name): Handlers[Name] {
+    const method: ControlMethod<Name> = CONTROL_METHODS[name];
     return unary(this.#statusOf, async (bytes, call) => {
       if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;
-      const request = decodeRequest(bytes);
+      const request = method.decodeRequest(bytes);
       const access = openCallOf(call)?.access;
-      if (OF_A_TOPIC.has(name)) access?.check(request.log);
-      if (NAMING_A_TOPIC.has(name))
-        access?.check((request as ControlMethods["DeleteTopic"]["request"]).name);
-      // Records and retention of a topic are its own; all other operations are about the whole log.
-      if (OF_A_TOPIC.has(name)) checkNotInternal(request.log);
-      else checkLogName(this.#log, request.log);
-      // Deleting an internal topic is allowed, because nothing else helps if it is damaged.
-      if (name === "CreateTopic" || name === "SetTopic") {
-        checkNotInternal((request as ControlMethods["SetTopic"]["request"]).name);
+      if (method.scope === "records") {
+        access?.check(request.log);
+        checkNotInternal(request.log);
+      } else if (method.scope === "topic") {
+        const topic = method.topicOf(request);
+        access?.check(topic);
+        checkLogName(this.#log, request.log);
+        if (!method.allowsInternal) checkNotInternal(topic);
+      } else {
+        checkLogName(this.#log, request.log);
       }
-      return encodeResponse(await this.#control.ask(name, request, access));
+      return method.encodeResponse(await this.#control.ask(name, request, access));
     });
   }
 }

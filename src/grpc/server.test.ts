@@ -336,7 +336,7 @@ test("a draining server rejects changes of its cluster, and still returns its st
   await using server = await LogServer.start(new MemoryCommitLog(), { control });
   const client = server.client();
   const ask = (name: api.ControlMethodName): Promise<Buffer> =>
-    client.unary(name, api.CONTROL_CODECS[name].encodeRequest(REQUESTS[name] as never));
+    client.unary(name, api.CONTROL_METHODS[name].encodeRequest(REQUESTS[name] as never));
   const before = ask("TransferLeadership");
   while (moved === undefined) await new Promise(setImmediate);
   const drained = server.grpc.drain(60_000);
@@ -344,11 +344,11 @@ test("a draining server rejects changes of its cluster, and still returns its st
     if (name === "GetStatus") continue;
     await assert.rejects(ask(name), { code: "UNAVAILABLE", notAppended: true }, name);
   }
-  const status = api.CONTROL_CODECS.GetStatus.decodeResponse(await ask("GetStatus"));
+  const status = api.CONTROL_METHODS.GetStatus.decodeResponse(await ask("GetStatus"));
   assert.equal(status.answeredBy, "a");
   assert.deepEqual(asked, ["TransferLeadership", "GetStatus"]);
   moved();
-  const told = api.CONTROL_CODECS.TransferLeadership.decodeResponse(await before);
+  const told = api.CONTROL_METHODS.TransferLeadership.decodeResponse(await before);
   assert.equal(told.leader, "b", "a change that had begun is answered");
   await drained;
 });

@@ -1,4 +1,4 @@
-import type { ControlMethodName, ControlMethods } from "../api/index.ts";
+import type { ControlMethodName, ControlRequest, ControlResponse } from "../api/index.ts";
 import type { CallAccess } from "./access/call-access.ts";
 
 /**
@@ -10,7 +10,7 @@ import type { CallAccess } from "./access/call-access.ts";
 export interface ClusterControl {
   ask<Name extends ControlMethodName>(
     name: Name,
-    request: ControlMethods[Name]["request"],
+    request: ControlRequest<Name>,
     access?: CallAccess,
-  ): Promise<ControlMethods[Name]["response"]>;
+  ): Promise<ControlResponse<Name>>;
 }

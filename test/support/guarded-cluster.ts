@@ -7,7 +7,7 @@ import type { TestContext } from "node:test";
 import { createSecureContext } from "node:tls";
 import { Client, credentials as grpc } from "@grpc/grpc-js";
 import type { Agent } from "../../src/agent/index.ts";
-import { CLUSTER_METHODS, CONTROL_CODECS } from "../../src/api/index.ts";
+import { CLUSTER_METHODS, CONTROL_METHODS } from "../../src/api/index.ts";
 import type { ControlMethodName } from "../../src/api/index.ts";
 import { issueCertificate } from "../../src/auth/index.ts";
 import { silentObserver } from "../../src/base/index.ts";
@@ -92,7 +92,7 @@ export async function startGuarded(
         call(
           channel,
           CLUSTER_METHODS[method].path,
-          CONTROL_CODECS[method].encodeRequest({ log: "", ...asked } as never),
+          CONTROL_METHODS[method].encodeRequest({ log: "", ...asked } as never),
         ),
       http: async (route, body) => {
         const [method, path] = route.split(" ");

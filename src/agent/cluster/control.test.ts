@@ -11,12 +11,11 @@ test("commands for a topic are not forwarded to a leader of an earlier version",
     calls: { handle: () => undefined, call: () => assert.fail("the leader was called") },
   };
   const control = new AgentControl(deps as unknown as AgentControlDeps);
-  const target = { log: "orders" };
   const asked = [
     control.ask("CreateTopic", { name: "orders", partitions: 1, settings: {} }),
     control.ask("DeleteTopic", { name: "orders" }),
-    control.ask("DeleteBefore", { offset: 1, ...target }),
-    control.ask("SetRetention", { retentionBytes: 1, retentionMs: 1, ...target }),
+    control.ask("DeleteBefore", { offset: 1, log: "orders" }),
+    control.ask("SetRetention", { retentionBytes: 1, retentionMs: 1, log: "orders" }),
   ];
   for (const answer of asked) await assert.rejects(answer, { message: topicsRefusal.message });
 });

@@ -1,9 +1,10 @@
-import { CLUSTER_METHODS, CONTROL_CODECS } from "../../api/index.ts";
+import { CLUSTER_METHODS, CONTROL_METHODS } from "../../api/index.ts";
 import type {
   ClusterMember,
   ClusterStatus,
   ControlMethodName,
-  ControlMethods,
+  ControlRequest,
+  ControlResponse,
   RetentionSettings,
 } from "../../api/index.ts";
 import {
@@ -14,7 +15,7 @@ import {
   systemClock,
   unknownPartition,
 } from "../../base/index.ts";
-import type { Clock, ConfigurationMember, Observer, TopicPartition } from "../../base/index.ts";
+import type { Clock, ConfigurationMember, Observer } from "../../base/index.ts";
 import type { PeerDescription, Replica, ServerDescription } from "../../replica/index.ts";
 import { permissionOfMethod } from "../../service/index.ts";
 import type {
@@ -52,30 +53,28 @@ export interface AgentControlDeps {
   readonly clock?: Clock | undefined;
 }
 
-const OF_TOPICS: ReadonlySet<ControlMethodName> = new Set([
-  "CreateTopic",
-  "SetTopic",
-  "DeleteTopic",
-]);
-
-const OF_GROUPS: ReadonlySet<ControlMethodName> = new Set([
-  "ListGroups",
-  "DescribeGroup",
-  "ResetGroup",
-  "DeleteGroup",
-]);
-
-/** They change nothing, and monitoring can repeat them often. */
-const READS: ReadonlySet<ControlMethodName> = new Set(["GetStatus", "ListGroups", "DescribeGroup"]);
-
 const UNREACHABLE: ReadonlySet<string> = new Set([
   "UNAVAILABLE",
   "NOT_LEADER",
   "DEADLINE_EXCEEDED",
 ]);
 
-type Asked<Name extends ControlMethodName> = ControlMethods[Name]["request"];
-type Answered<Name extends ControlMethodName> = ControlMethods[Name]["response"];
+/** What the leader does for each method. */
+type Handlers = {
+  readonly [Name in ControlMethodName]: (
+    request: ControlRequest<Name>,
+    access: CallAccess | undefined,
+  ) => ControlResponse<Name> | Promise<ControlResponse<Name>>;
+};
+
+/** The fields that are read before a request reaches its handler. A request has some of them. */
+interface CommonFields {
+  readonly log?: string | undefined;
+  readonly name?: string | undefined;
+  readonly topic?: string | undefined;
+  readonly partition?: number | undefined;
+  readonly creator?: string | undefined;
+}
 
 /** The leader sends this to a server that it will remove. */
 const DEPART = "Depart";
@@ -101,6 +100,23 @@ export class AgentControl implements ClusterControl {
   readonly #clock: Clock;
   readonly ownRemoval: OwnRemoval;
 
+  readonly #handlers: Handlers = {
+    GetStatus: () => this.#status(),
+    TransferLeadership: (request) => this.#transfer(request),
+    AddMember: (request) => this.#add(request),
+    RemoveMember: (request) => this.#remove(request),
+    CreateTopic: (request) => this.#changeTopic("create", request),
+    SetTopic: (request) => this.#changeTopic("set", request),
+    DeleteTopic: (request) => this.#deleteTopic(request),
+    SetRetention: (request) => this.#setRetention(request),
+    DeleteBefore: (request) => this.#deleteBefore(request),
+    EraseRecords: (request) => this.#erase(request),
+    ListGroups: (request, access) => this.#groups.list(request, access),
+    DescribeGroup: (request, access) => this.#groups.describe(request, access),
+    ResetGroup: (request, access) => this.#groups.reset(request, access),
+    DeleteGroup: (request, access) => this.#groups.delete(request, access),
+  };
+
   constructor(deps: AgentControlDeps) {
     this.#deps = deps;
     this.#clock = deps.clock ?? systemClock;
@@ -118,9 +134,9 @@ export class AgentControl implements ClusterControl {
 
   async ask<Name extends ControlMethodName>(
     name: Name,
-    request: Asked<Name>,
+    request: ControlRequest<Name>,
     access?: CallAccess,
-  ): Promise<Answered<Name>> {
+  ): Promise<ControlResponse<Name>> {
     const { replica } = this.#deps;
     for (let attempt = 1; ; attempt++) {
       const { leader } = replica;
@@ -142,29 +158,27 @@ export class AgentControl implements ClusterControl {
     }
   }
 
-  #isOwnRemoval(name: ControlMethodName, request: object): boolean {
-    return (
-      name === "RemoveMember" && "name" in request && request.name === this.#deps.describe().id
-    );
+  #isOwnRemoval(name: ControlMethodName, request: CommonFields): boolean {
+    return name === "RemoveMember" && request.name === this.#deps.describe().id;
   }
 
   async #forward<Name extends ControlMethodName>(
     leader: ConfigurationMember,
     name: Name,
-    request: Asked<Name>,
+    request: ControlRequest<Name>,
     access: CallAccess | undefined,
-  ): Promise<Answered<Name>> {
+  ): Promise<ControlResponse<Name>> {
     // A leader of 0.2.0 would delete the records of partition 0.
     checkPartitionOfDefault(request);
     const { topicsRefusal } = this.#deps.replica;
-    const isOfTopics = OF_TOPICS.has(name) || topicOf(request) !== undefined;
+    const { scope, encodeRequest, decodeResponse } = CONTROL_METHODS[name];
+    const isOfTopics = scope === "topic" || topicOf(request) !== undefined;
     // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
     if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
-    const { encodeRequest, decodeResponse } = CONTROL_CODECS[name];
     const log = topicOf(request) ?? "";
-    const { creator = "" } = request as { readonly creator?: string | undefined };
+    const { creator = "" }: CommonFields = request;
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
-    const caller = OF_GROUPS.has(name) && access?.allowsAllGroups === false ? access.caller : named;
+    const caller = scope === "groups" && access?.allowsAllGroups === false ? access.caller : named;
     const payload = encodeForwardedCall({
       name,
       request: encodeRequest({ ...request, log }),
@@ -184,34 +198,40 @@ export class AgentControl implements ClusterControl {
   }
 
   async #answer({ name, request, caller }: ForwardedCall): Promise<Uint8Array> {
-    const { replica, appendDrain, gate } = this.#deps;
-    if (name === DEPART) {
-      await appendDrain.begin();
-      return new Uint8Array();
-    }
+    if (name !== DEPART) return this.#answerCommand(name, request, caller);
+    await this.#deps.appendDrain.begin();
+    return new Uint8Array();
+  }
+
+  async #answerCommand<Name extends ControlMethodName>(
+    name: Name,
+    request: Buffer,
+    caller: ForwardedCall["caller"],
+  ): Promise<Uint8Array> {
+    const { replica, gate } = this.#deps;
     if (!replica.decides) throw replica.notLeader();
-    const { decodeRequest, encodeResponse } = CONTROL_CODECS[name];
+    const { decodeRequest, encodeResponse } = CONTROL_METHODS[name];
     const { path } = CLUSTER_METHODS[name];
     const access =
       caller &&
       gate?.accessOf(gate.callerAt(caller.subject, caller.peer), permissionOfMethod(path), path);
     const decoded = decodeRequest(request);
     const asked = name === "CreateTopic" ? { ...decoded, creator: caller?.subject } : decoded;
-    return encodeResponse((await this.#decide(name, asked, access)) as never);
+    return encodeResponse(await this.#decide(name, asked, access));
   }
 
   async #decide<Name extends ControlMethodName>(
     name: Name,
-    request: Asked<Name>,
+    request: ControlRequest<Name>,
     access?: CallAccess,
-  ): Promise<Answered<Name>> {
+  ): Promise<ControlResponse<Name>> {
     const { replica, observer } = this.#deps;
     checkPartitionOfDefault(request);
     if (name !== "GetStatus") {
       // A new leader can decide as soon as it has committed an entry.
       await changeOrTimeout(replica, () => replica.isLeading || !replica.decides, this.#clock);
       if (!replica.isLeading) throw replica.notLeader();
-      if (!READS.has(name)) {
+      if (CONTROL_METHODS[name].changes) {
         observer.log("info", "cluster.control", {
           method: name,
           subject: access?.caller.subject,
@@ -219,46 +239,7 @@ export class AgentControl implements ClusterControl {
         });
       }
     }
-    switch (name) {
-      case "GetStatus":
-        return this.#status();
-      case "TransferLeadership":
-        return this.#transfer(request as Asked<"TransferLeadership">);
-      case "AddMember":
-        return this.#add(request as Asked<"AddMember">);
-      case "RemoveMember":
-        return this.#remove(request as Asked<"RemoveMember">);
-      case "CreateTopic":
-      case "SetTopic": {
-        const { partitions, ...rest } = request as Asked<"CreateTopic">;
-        const kind = name === "CreateTopic" ? "create" : "set";
-        await replica.changeTopic({ kind, partitions: partitions || undefined, ...rest });
-        return {};
-      }
-      case "DeleteTopic": {
-        const { name: topic, topicEpoch } = request as Asked<"DeleteTopic">;
-        await replica.changeTopic({ kind: "delete", name: topic, topicId: topicEpoch });
-        return {};
-      }
-      case "SetRetention":
-        return this.#setRetention(request as Asked<"SetRetention">);
-      case "DeleteBefore":
-        return this.#deleteBefore(request as Asked<"DeleteBefore">);
-      case "EraseRecords": {
-        const { partition = 0, from, to = from + 1 } = request as Asked<"EraseRecords">;
-        const topic = topicOf(request) ?? DEFAULT_TOPIC;
-        await replica.eraseRecords({ topic, partition }, { from, to });
-        return {};
-      }
-      case "ListGroups":
-        return this.#groups.list(request as Asked<"ListGroups">, access);
-      case "DescribeGroup":
-        return this.#groups.describe(request as Asked<"DescribeGroup">, access);
-      case "ResetGroup":
-        return this.#groups.reset(request as Asked<"ResetGroup">, access);
-      case "DeleteGroup":
-        return this.#groups.delete(request as Asked<"DeleteGroup">, access);
-    }
+    return this.#handlers[name](request, access);
   }
 
   get #groups(): GroupControl {
@@ -311,7 +292,9 @@ export class AgentControl implements ClusterControl {
     };
   }
 
-  async #transfer({ to }: Asked<"TransferLeadership">): Promise<Answered<"TransferLeadership">> {
+  async #transfer({
+    to,
+  }: ControlRequest<"TransferLeadership">): Promise<ControlResponse<"TransferLeadership">> {
     const { replica } = this.#deps;
     const target = to === "" ? undefined : this.#voter(to).replicaId;
     const leader = await transferTo(replica, target, this.#clock);
@@ -325,7 +308,7 @@ export class AgentControl implements ClusterControl {
   }
 
   /** Adds a learner. The reconciler makes it a voter when it has caught up. */
-  async #add({ name }: Asked<"AddMember">): Promise<Answered<"AddMember">> {
+  async #add({ name }: ControlRequest<"AddMember">): Promise<ControlResponse<"AddMember">> {
     const { replica, membership, learn } = this.#deps;
     const member = seenBy(membership()).find((seen) => seen.name === name);
     if (member === undefined) {
@@ -341,7 +324,10 @@ export class AgentControl implements ClusterControl {
    * A leader does not remove itself. It first transfers the leadership, and the new leader removes it, so that the
    * remaining servers learn that the removal is committed.
    */
-  async #remove({ name, force }: Asked<"RemoveMember">): Promise<Answered<"RemoveMember">> {
+  async #remove({
+    name,
+    force,
+  }: ControlRequest<"RemoveMember">): Promise<ControlResponse<"RemoveMember">> {
     const { replica } = this.#deps;
     const named = membersOf(replica.status.configuration).filter((member) => member.name === name);
     if (named.length === 0) throw unknownMember(name);
@@ -389,7 +375,30 @@ export class AgentControl implements ClusterControl {
     throw new ProglogError("CONFIGURATION", `${text}: start the others first, or use --force`);
   }
 
-  async #setRetention(request: Asked<"SetRetention">): Promise<RetentionSettings> {
+  async #changeTopic(
+    kind: "create" | "set",
+    { name, partitions, settings, creator }: ControlRequest<"CreateTopic">,
+  ): Promise<ControlResponse<"CreateTopic">> {
+    const { replica } = this.#deps;
+    await replica.changeTopic({
+      kind,
+      name,
+      partitions: partitions || undefined,
+      settings,
+      creator,
+    });
+    return {};
+  }
+
+  async #deleteTopic({
+    name,
+    topicEpoch,
+  }: ControlRequest<"DeleteTopic">): Promise<ControlResponse<"DeleteTopic">> {
+    await this.#deps.replica.changeTopic({ kind: "delete", name, topicId: topicEpoch });
+    return {};
+  }
+
+  async #setRetention(request: ControlRequest<"SetRetention">): Promise<RetentionSettings> {
     const { replica } = this.#deps;
     const topic = topicOf(request);
     if (topic !== undefined) return this.#setTopicRetention(topic, request);
@@ -403,7 +412,7 @@ export class AgentControl implements ClusterControl {
 
   async #setTopicRetention(
     name: string,
-    request: Asked<"SetRetention">,
+    request: ControlRequest<"SetRetention">,
   ): Promise<RetentionSettings> {
     const { replica } = this.#deps;
     // Without a limit, the field is 0 and the setting of the topic is absent.
@@ -421,7 +430,9 @@ export class AgentControl implements ClusterControl {
     };
   }
 
-  async #deleteBefore(request: Asked<"DeleteBefore">): Promise<Answered<"DeleteBefore">> {
+  async #deleteBefore(
+    request: ControlRequest<"DeleteBefore">,
+  ): Promise<ControlResponse<"DeleteBefore">> {
     const { replica } = this.#deps;
     const { offset, partition = 0 } = request;
     const topic = topicOf(request);
@@ -433,6 +444,13 @@ export class AgentControl implements ClusterControl {
     return { lowest: replica.lowestOffset };
   }
 
+  async #erase(request: ControlRequest<"EraseRecords">): Promise<ControlResponse<"EraseRecords">> {
+    const { partition = 0, from, to = from + 1 } = request;
+    const topic = topicOf(request) ?? DEFAULT_TOPIC;
+    await this.#deps.replica.eraseRecords({ topic, partition }, { from, to });
+    return {};
+  }
+
   #voter(name: string): ConfigurationMember {
     const { voters } = this.#deps.replica.status.configuration;
     const voter = voters.find((each) => each.name === name);
@@ -442,15 +460,13 @@ export class AgentControl implements ClusterControl {
 }
 
 /** The topic that a request names; undefined for `default`. */
-function topicOf(request: object): string | undefined {
-  const { log = "" } = request as { readonly log?: string };
+function topicOf({ log = "" }: CommonFields): string | undefined {
   return log === "" || log === DEFAULT_TOPIC ? undefined : log;
 }
 
 /** Throws `UNKNOWN_LOG` if a request names a partition of `default` other than its only one. */
-function checkPartitionOfDefault(request: object): void {
-  const { topic = topicOf(request) ?? DEFAULT_TOPIC, partition = 0 } =
-    request as Partial<TopicPartition>;
+function checkPartitionOfDefault(request: CommonFields): void {
+  const { topic = topicOf(request) ?? DEFAULT_TOPIC, partition = 0 } = request;
   if (topic === DEFAULT_TOPIC && partition !== 0) throw unknownPartition({ topic, partition }, 1);
 }
 
@@ -490,7 +506,7 @@ function decodeForwardedCall(payload: Uint8Array): ForwardedCall {
   const first = nextText();
   const caller = first === CHECKED ? { subject: nextText(), peer: nextText() } : undefined;
   const name = caller === undefined ? first : nextText();
-  if (name !== DEPART && !Object.hasOwn(CONTROL_CODECS, name)) {
+  if (name !== DEPART && !Object.hasOwn(CONTROL_METHODS, name)) {
     throw new ProglogError(
       "UNKNOWN_METHOD",
       `this version has no method ${JSON.stringify(name.slice(0, 64))}`,
