@@ -12,7 +12,8 @@ import { ProglogError, silentObserver } from "../base/index.ts";
 import type { AppendAnswer, RecordInput } from "../base/index.ts";
 import { statusWith } from "./calls.ts";
 import * as limits from "./limits.ts";
-import { InFlightBytes, ProduceStream } from "./produce-stream.ts";
+import { InFlightBytes } from "./produce-call.ts";
+import { ProduceStream } from "./produce-stream.ts";
 import type { AppendMethod } from "./produce.ts";
 
 /** A log whose appends are settled by the test, in any order. */

@@ -1,55 +1,10 @@
-import type { ServerDuplexStream } from "@grpc/grpc-js";
-import { ProglogError } from "../base/index.ts";
-import type { AppendAnswer } from "../base/index.ts";
+import type { AppendAnswer, ProglogError } from "../base/index.ts";
 import { failureOf } from "../service/index.ts";
-import { CallOrigin } from "./calls.ts";
-import type { StatusOf, SubjectAt } from "./calls.ts";
-import * as limits from "./limits.ts";
-import { openCallOf } from "./open-call.ts";
-import type { AppendCaller, AppendMethod, ReadStream } from "./produce.ts";
+import { ProduceCall } from "./produce-call.ts";
+import type { DuplexCall, ProduceCallOptions } from "./produce-call.ts";
+import type { AppendMethod } from "./produce.ts";
 
-type Call = ServerDuplexStream<Buffer, Buffer>;
-
-/** A stream of appends whose reading can be paused. */
-interface Held {
-  readOrHold(): void;
-}
-
-/** The bytes of unanswered requests in all streams of a server, which limits them together. */
-export class InFlightBytes {
-  #bytes = 0;
-  readonly #held = new Set<Held>();
-
-  get full(): boolean {
-    return this.#bytes >= limits.serverInFlightBytesMax;
-  }
-
-  add(bytes: number): void {
-    this.#bytes += bytes;
-  }
-
-  release(bytes: number): void {
-    this.#bytes -= bytes;
-    if (this.#held.size === 0 || this.full) return;
-    const held = [...this.#held];
-    this.#held.clear();
-    for (const stream of held) stream.readOrHold();
-  }
-
-  hold(stream: Held): void {
-    this.#held.add(stream);
-  }
-
-  forget(stream: Held): void {
-    this.#held.delete(stream);
-  }
-}
-
-export interface ProduceStreamOptions {
-  readonly appends: AppendMethod;
-  readonly inFlight: InFlightBytes;
-  readonly statusOf: StatusOf;
-  readonly subjectAt: SubjectAt;
+export interface ProduceStreamOptions extends ProduceCallOptions {
   readonly onClose: (stream: ProduceStream) => void;
 }
 
@@ -62,8 +17,7 @@ interface Slot {
 }
 
 /**
- * One stream of appends. Requests are proposed as they arrive, and answered in order. Reading
- * pauses while too many are unanswered, or while the client does not read its answers.
+ * One stream of appends. Requests are proposed as they arrive, and answered in order.
  *
  * After a failure no further request is proposed. The stream ends only when all proposed requests
  * have an outcome, because only then is it known whether anything after the last answer is in the
@@ -71,78 +25,36 @@ interface Slot {
  * and all later ones were rejected.
  */
 export class ProduceStream {
-  readonly #call: Call;
+  readonly #call: ProduceCall;
   readonly #appends: AppendMethod;
-  readonly #inFlight: InFlightBytes;
-  readonly #statusOf: StatusOf;
-  readonly #onClose: (stream: ProduceStream) => void;
   /** The unanswered requests, in order. */
   #first: Slot | undefined;
   #last: Slot | undefined;
-  #count = 0;
-  #bytes = 0;
-  /** Tells the log which appends belong together, so that none is appended after a failed one. */
-  readonly #stream: ReadStream = { inflatedBytes: 0 };
-  readonly #caller: AppendCaller;
-  #reading = true;
-  #peerReads = true;
   #unsettled = 0;
-  #state: "open" | "failed" | "ended" | "closed" = "open";
 
-  constructor(call: Call, options: ProduceStreamOptions) {
-    this.#call = call;
+  constructor(call: DuplexCall, options: ProduceStreamOptions) {
     this.#appends = options.appends;
-    this.#inFlight = options.inFlight;
-    this.#statusOf = options.statusOf;
-    this.#onClose = options.onClose;
-    const origin = new CallOrigin(call, options.subjectAt);
-    this.#caller = { stream: this.#stream, origin, access: openCallOf(call)?.access };
-    call.on("data", (request: Buffer) => {
-      this.#receive(request);
+    this.#call = new ProduceCall(call, options, {
+      stream: { inflatedBytes: 0 },
+      onMessage: (request) => this.#receive(request),
+      onEnd: () => this.#answer(),
+      onClose: () => {
+        this.#first = undefined;
+        this.#last = undefined;
+        options.onClose(this);
+      },
     });
-    call.on("end", () => {
-      if (this.#state === "open") this.#state = "ended";
-      this.#answer();
-    });
-    call.on("drain", () => {
-      this.#peerReads = true;
-      this.readOrHold();
-    });
-    call.on("cancelled", () => {
-      this.#close();
-    });
-    this.readOrHold();
   }
 
   /** Stops proposing requests. Proposed ones are still answered. */
   stop(error: ProglogError): void {
-    if (this.#state === "open") this.#refuse(error, 0);
-  }
-
-  /** Reads requests while there is memory for them. */
-  readOrHold(): void {
-    if (this.#state !== "open") return;
-    const held = this.#inFlight.full;
-    if (held) this.#inFlight.hold(this);
-    // Reading resumes only after half of the limit is answered, so that it does not stop and start
-    // for each request.
-    const share = this.#reading ? 1 : 0.5;
-    const room =
-      this.#count < share * limits.streamInFlightMax &&
-      this.#bytes < share * limits.streamInFlightBytesMax &&
-      this.#stream.inflatedBytes < share * limits.streamInflatedBytesMax;
-    const reading = room && this.#peerReads && !held;
-    if (reading === this.#reading) return;
-    this.#reading = reading;
-    if (reading) this.#call.resume();
-    else this.#call.pause();
+    if (this.#call.isOpen) this.#refuse(error, 0);
   }
 
   #receive(request: Buffer): void {
-    if (this.#state !== "open") return;
     let proposed: Promise<AppendAnswer>;
     try {
-      proposed = this.#appends.propose(request, this.#caller);
+      proposed = this.#appends.propose(request, this.#call.caller);
     } catch (caught) {
       this.#refuse(failureOf(caught), request.length);
       return;
@@ -156,11 +68,11 @@ export class ProduceStream {
       },
       (caught: unknown) => {
         slot.error = failureOf(caught);
-        this.#fail();
+        this.#call.stopReading();
         this.#settle(slot);
       },
     );
-    this.readOrHold();
+    this.#call.readOrHold();
   }
 
   #enter(bytes: number): Slot {
@@ -168,73 +80,42 @@ export class ProduceStream {
     if (this.#last === undefined) this.#first = slot;
     else this.#last.next = slot;
     this.#last = slot;
-    this.#count += 1;
-    this.#bytes += bytes;
-    this.#inFlight.add(bytes);
+    this.#call.count(bytes);
     return slot;
   }
 
   /** Adds a request that was never proposed at its place in the order. */
   #refuse(error: ProglogError, bytes: number): void {
     this.#enter(bytes).error = error;
-    this.#inFlight.release(bytes);
-    this.#fail();
+    this.#call.release(bytes);
+    this.#call.stopReading();
     this.#answer();
-  }
-
-  #fail(): void {
-    if (this.#state !== "open" && this.#state !== "ended") return;
-    this.#state = "failed";
-    this.#call.pause();
   }
 
   #settle(slot: Slot): void {
     this.#unsettled -= 1;
-    this.#inFlight.release(slot.bytes);
+    this.#call.release(slot.bytes);
     if (slot === this.#first || this.#unsettled === 0) this.#answer();
   }
 
   /** Sends the answers that are next in order. Ends the stream if all requests have an outcome. */
   #answer(): void {
-    if (this.#state === "closed") return;
+    if (this.#call.isClosed) return;
     while (this.#first?.answer !== undefined) {
-      const { answer, bytes } = this.#first;
-      this.#leave(this.#first);
-      if (!this.#call.write(this.#appends.encode(answer))) this.#peerReads = false;
-      this.#bytes -= bytes;
+      const { answer, bytes, next } = this.#first;
+      this.#first = next;
+      if (next === undefined) this.#last = undefined;
+      this.#call.answer(bytes, this.#appends.encode(answer));
     }
-    if (this.#unsettled > 0 || this.#state === "open") this.readOrHold();
-    else this.#end();
-  }
-
-  #leave(slot: Slot): void {
-    this.#first = slot.next;
-    if (slot.next === undefined) this.#last = undefined;
-    this.#count -= 1;
+    if (this.#call.isOpen) this.#call.readOrHold();
+    else if (this.#unsettled === 0) this.#end();
   }
 
   #end(): void {
-    const error = this.#first?.error;
     let notAppended = true;
     for (let slot = this.#first; slot !== undefined; slot = slot.next) {
       if (slot.error?.notAppended !== true) notAppended = false;
     }
-    this.#close();
-    if (error === undefined) {
-      this.#call.end();
-      return;
-    }
-    const { code, message, details, cause } = error;
-    const reported = new ProglogError(code, message, { details, notAppended, cause });
-    this.#call.emit("error", this.#statusOf(reported, this.#call));
-  }
-
-  #close(): void {
-    if (this.#state === "closed") return;
-    this.#state = "closed";
-    this.#first = undefined;
-    this.#last = undefined;
-    this.#inFlight.forget(this);
-    this.#onClose(this);
+    this.#call.end(this.#first?.error, notAppended);
   }
 }
