@@ -1,0 +1,65 @@
+/** The handshake has the same bytes in all versions. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { FRAME_HEAD_BYTES, RAFT_MAGIC } from "./frame.ts";
+import type { Frame } from "./frame.ts";
+import { decodeAnswer, decodeHello, encodeAnswer, encodeHello } from "./hello.ts";
+import type { Hello, HelloAnswer, PeerIdentity } from "./hello.ts";
+
+const MALFORMED = { code: "UNAVAILABLE", message: "the handshake of a replica is malformed" };
+
+function bytesOf(...fields: string[]): Buffer {
+  return Buffer.from(fields.join("").replaceAll(" ", ""), "hex");
+}
+
+function bodyOf({ parts }: Frame): Buffer {
+  return Buffer.concat(parts).subarray(RAFT_MAGIC.length + FRAME_HEAD_BYTES);
+}
+
+const FROM: PeerIdentity = {
+  replicaId: 2 ** 32 + 3,
+  featureLevelMax: 4,
+  damaged: true,
+  committedIndex: 5,
+  name: "\uFEFFa",
+  clusterName: "é",
+  clusterId: "",
+};
+const FROM_HEX = "0300000001000000 04000000 01 0500000000000000 0400efbbbf61 0200c3a9 0000";
+const HELLO: Hello = {
+  protocolMin: 1,
+  protocolMax: 258,
+  lane: "data",
+  from: FROM,
+  to: { replicaId: 6, name: "b" },
+  log: "l",
+};
+const HELLO_BYTES = bytesOf("0100 0201 01", FROM_HEX, "0600000000000000 010062 01006c");
+
+test("a hello and its answers have the released bytes", () => {
+  assert.deepEqual(bodyOf(encodeHello(HELLO)), HELLO_BYTES);
+  assert.deepEqual(decodeHello(HELLO_BYTES), HELLO);
+  const answers: [HelloAnswer, Buffer][] = [
+    [{ kind: "welcome", protocol: 1, from: FROM }, bytesOf("0000 0100", FROM_HEX)],
+    [{ kind: "refused", refusal: "busy", text: "no" }, bytesOf("0900 02006e6f")],
+  ];
+  for (const [answer, bytes] of answers) {
+    assert.deepEqual(bodyOf(encodeAnswer(answer)), bytes);
+    assert.deepEqual(decodeAnswer(bytes), answer);
+  }
+});
+
+test("a text is cut after 255 bytes, also within a character, and can still be read", () => {
+  const refusal = { kind: "refused", refusal: "busy", text: "é".repeat(200) } as const;
+  const body = bodyOf(encodeAnswer(refusal));
+  assert.deepEqual(body, bytesOf("0900 ff00", "c3a9".repeat(127), "c3"));
+  assert.deepEqual(decodeAnswer(body), { ...refusal, text: `${"é".repeat(127)}\uFFFD` });
+});
+
+test("truncated bytes, longer texts and numbers above 2^53 are rejected", () => {
+  for (let length = 0; length < HELLO_BYTES.length; length++) {
+    assert.throws(() => decodeHello(HELLO_BYTES.subarray(0, length)), MALFORMED);
+  }
+  assert.throws(() => decodeAnswer(bytesOf("0900 0001", "61".repeat(256))), MALFORMED);
+  assert.throws(() => decodeHello(HELLO_BYTES.with(11, 0x20)), MALFORMED);
+});
