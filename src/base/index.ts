@@ -19,6 +19,7 @@ export { crc32c } from "./records/crc32c.ts";
 export * from "./deque.ts";
 export * from "./entry.ts";
 export * from "./errors.ts";
+export { FieldReader, FieldWriter, textFieldBytes } from "./fields.ts";
 export { nearest } from "./input/nearest.ts";
 export * from "./observer.ts";
 export * from "./random.ts";

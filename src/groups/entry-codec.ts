@@ -1,5 +1,4 @@
-import { assert } from "../base/index.ts";
-import { FieldReader, FieldWriter } from "./fields.ts";
+import { assert, FieldReader, FieldWriter, ProglogError } from "../base/index.ts";
 import type { GroupPartition, OffsetChange, StoredGroup, StoredMember } from "./stored.ts";
 
 /**
@@ -111,7 +110,7 @@ export function encodeDeletedEntry(groupId: string): Uint8Array {
 
 /** Throws `UNSUPPORTED_FORMAT` if the payload is malformed. */
 export function decodeEntry(payload: Uint8Array): GroupEntry {
-  const reader = new FieldReader(payload, "an entry about a consumer group");
+  const reader = storedReader(payload, "an entry about a consumer group");
   if (reader.u8() !== VERSION) throw reader.malformed("has an unknown version");
   const kind = reader.u8();
   const groupId = reader.text();
@@ -137,7 +136,7 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
 
 /** Decodes the content of an entry of the kind "group". */
 export function decodeGroup(bytes: Uint8Array): StoredGroup {
-  const reader = new FieldReader(bytes, "a stored consumer group");
+  const reader = storedReader(bytes, "a stored consumer group");
   const group = {
     generation: reader.i32(),
     protocolType: reader.text(),
@@ -151,9 +150,14 @@ export function decodeGroup(bytes: Uint8Array): StoredGroup {
 
 /** The protocol type of a group that `decodeGroup` could read. */
 export function protocolTypeIn(bytes: Uint8Array): string {
-  const reader = new FieldReader(bytes, "a stored consumer group");
+  const reader = storedReader(bytes, "a stored consumer group");
   reader.i32();
   return reader.text();
+}
+
+/** Throws `UNSUPPORTED_FORMAT` for malformed bytes, with a message that begins with `what`. */
+export function storedReader(bytes: Uint8Array, what: string): FieldReader {
+  return new FieldReader(bytes, (why) => new ProglogError("UNSUPPORTED_FORMAT", `${what} ${why}`));
 }
 
 function begin(kind: number, groupId: string): FieldWriter {

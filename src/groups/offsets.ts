@@ -1,3 +1,4 @@
+import { textFieldBytes } from "../base/index.ts";
 import type { GroupContext, WaitingOffsets } from "./context.ts";
 import { encodeOffsetsEntry, removalOf } from "./entry-codec.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
@@ -7,7 +8,6 @@ import type {
   DeleteOffsetsEvent,
   NamedPartition,
 } from "./event.ts";
-import { textBytes } from "./fields.ts";
 import * as limits from "./limits.ts";
 import { offsetsReply, subscriptionOf } from "./replies.ts";
 import type { OffsetChange } from "./stored.ts";
@@ -98,7 +98,7 @@ function refusalOfCommit(group: GroupContext, event: CommitEvent): number | unde
 }
 
 function refusalOfOffset({ metadata }: CommittedPartition): number {
-  const bytes = metadata === null ? 0 : textBytes(metadata) - textBytes("");
+  const bytes = metadata === null ? 0 : textFieldBytes(metadata) - textFieldBytes("");
   return bytes > limits.groupOffsetTextBytesMax ? GROUP_ERROR.offsetTextTooLarge : GROUP_ERROR.none;
 }
 
@@ -146,9 +146,9 @@ function store(
 function sizeOf(changes: readonly OffsetChange[]): number {
   let bytes = 0;
   for (const { offset, metadata } of changes) {
-    bytes += CHANGE_BYTES + textBytes(metadata ?? "");
+    bytes += CHANGE_BYTES + textFieldBytes(metadata ?? "");
     // A negative offset follows a removal.
-    if (offset < 0) bytes += CHANGE_BYTES + textBytes("");
+    if (offset < 0) bytes += CHANGE_BYTES + textFieldBytes("");
   }
   return bytes;
 }

@@ -2,14 +2,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import fc from "fast-check";
-import { ProglogError } from "../base/index.ts";
+import { FieldWriter, ProglogError } from "../base/index.ts";
 import {
   encodeDeletedEntry,
   encodeGroupEntry,
   encodeOffsetsEntry,
   NEGATIVE_TOPIC_IDS,
 } from "./entry-codec.ts";
-import { FieldWriter } from "./fields.ts";
 import type { OffsetChange, StoredGroup } from "./stored.ts";
 import { GroupTable } from "./table.ts";
 

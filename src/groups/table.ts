@@ -1,13 +1,14 @@
-import type { Entry } from "../base/index.ts";
+import { FieldWriter, textFieldBytes } from "../base/index.ts";
+import type { Entry, FieldReader } from "../base/index.ts";
 import {
   decodeEntry,
   decodeGroup,
   OWNER_TOPIC_ID,
   protocolTypeIn,
+  storedReader,
   withoutSign,
   withSign,
 } from "./entry-codec.ts";
-import { FieldReader, FieldWriter, textBytes } from "./fields.ts";
 import * as limits from "./limits.ts";
 import { Shares } from "./shares.ts";
 import { NEW_GROUP } from "./stored.ts";
@@ -259,7 +260,7 @@ export class GroupTable {
   *restoreInSteps(bytes: Uint8Array): Generator<void, void> {
     const restored = new GroupTable();
     if (bytes.length > 0)
-      yield* restored.#read(new FieldReader(bytes, "the table of consumer groups"));
+      yield* restored.#read(storedReader(bytes, "the table of consumer groups"));
     this.#rows = restored.#rows;
     this.#bytes = restored.#bytes;
     this.#shares = restored.#shares;
@@ -464,11 +465,11 @@ function writeOffset(
 }
 
 function headBytes(groupId: string): number {
-  return ROW_HEAD_BYTES + textBytes(groupId);
+  return ROW_HEAD_BYTES + textFieldBytes(groupId);
 }
 
 function offsetBytes(metadata: string): number {
-  return OFFSET_BYTES + textBytes(metadata);
+  return OFFSET_BYTES + textFieldBytes(metadata);
 }
 
 function sorted<T>(byNumber: ReadonlyMap<number, T>): (readonly [number, T])[] {

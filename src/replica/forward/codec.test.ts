@@ -72,6 +72,11 @@ test("results have the released bytes", () => {
   assert.deepEqual(decodeForwardResults(bytes, results.length), results);
 });
 
+test("a byte order mark at the start of a subject reaches the leader", () => {
+  const request = { ...REQUEST, appends: [{ ...APPEND, subject: "\uFEFFadmin" }] };
+  assert.deepEqual(decodeForwardRequest(encodeForwardRequest(request)), request);
+});
+
 test("the body of a request is not copied when it is decoded", () => {
   assert.equal(decodeForwardRequest(REQUEST_BYTES).appends[0]?.body.buffer, REQUEST_BYTES.buffer);
 });

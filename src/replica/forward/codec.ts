@@ -17,11 +17,9 @@
 import {
   decodeError,
   encodeError,
-  getU32,
-  getU64,
+  FieldReader,
+  FieldWriter,
   ProglogError,
-  putU32,
-  putU64,
 } from "../../base/index.ts";
 import type {
   AppendAnswer,
@@ -85,15 +83,15 @@ export function forwardedBytes({ subject, to, body }: ForwardedAppend): number {
 export function encodeForwardRequest(request: ForwardRequest): Uint8Array {
   const { term, timeoutMs, appends } = request;
   const room = appends.reduce((sum, append) => sum + forwardedBytes(append), HEAD_BYTES);
-  const writer = new Writer(room);
+  const writer = new FieldWriter(room);
   writer.u64(term);
   writer.u32(Math.min(timeoutMs, 2 ** 32 - 1));
   writer.u32(appends.length);
   for (const append of appends) writeAppend(writer, append);
-  return writer.bytes();
+  return writer.finishAsView();
 }
 
-function writeAppend(writer: Writer, append: ForwardedAppend): void {
+function writeAppend(writer: FieldWriter, append: ForwardedAppend): void {
   const { kind, subject, expectedOffset, stamp, stream, trace, to, body } = append;
   writer.u8(FORWARD_KINDS.indexOf(kind));
   writer.u8(
@@ -103,7 +101,7 @@ function writeAppend(writer: Writer, append: ForwardedAppend): void {
       (trace === undefined ? 0 : FLAG.trace) |
       (to === undefined ? 0 : FLAG.to),
   );
-  writer.text(subject);
+  writer.shortText(subject);
   if (expectedOffset !== undefined) writer.u64(expectedOffset);
   if (stamp !== undefined) {
     writer.u64(stamp.id);
@@ -114,14 +112,14 @@ function writeAppend(writer: Writer, append: ForwardedAppend): void {
     writer.u64(stream.id);
     writer.u64(stream.position);
   }
-  if (trace !== undefined) writer.text(trace);
-  if (to !== undefined) writer.target(to);
-  writer.block(body);
+  if (trace !== undefined) writer.shortText(trace);
+  if (to !== undefined) writeTarget(writer, to);
+  writer.bytes(body);
 }
 
 /** Throws `UNAVAILABLE` if the bytes are invalid. Bodies are views of `bytes`. */
 export function decodeForwardRequest(bytes: Uint8Array): ForwardRequest {
-  const reader = new Reader(bytes);
+  const reader = new FieldReader(bytes, malformed);
   const term = reader.u64();
   const timeoutMs = reader.u32();
   const count = reader.u32();
@@ -131,11 +129,11 @@ export function decodeForwardRequest(bytes: Uint8Array): ForwardRequest {
   return { term, timeoutMs, appends };
 }
 
-function readAppend(reader: Reader): ForwardedAppend {
+function readAppend(reader: FieldReader): ForwardedAppend {
   const kind = FORWARD_KINDS[reader.u8()];
   const flags = reader.u8();
   if (kind === undefined || flags >= 32) throw malformed();
-  const subject = reader.text();
+  const subject = reader.shortText();
   const expectedOffset = (flags & FLAG.expectedOffset) === 0 ? undefined : reader.u64();
   const stamp =
     (flags & FLAG.stamp) === 0
@@ -143,34 +141,34 @@ function readAppend(reader: Reader): ForwardedAppend {
       : { id: reader.u64(), epoch: reader.u32(), sequence: reader.u32() };
   const stream =
     (flags & FLAG.stream) === 0 ? undefined : { id: reader.u64(), position: reader.u64() };
-  const trace = (flags & FLAG.trace) === 0 ? undefined : reader.text();
-  const to = (flags & FLAG.to) === 0 ? undefined : reader.target();
-  return { kind, subject, expectedOffset, stamp, stream, trace, to, body: reader.block() };
+  const trace = (flags & FLAG.trace) === 0 ? undefined : reader.shortText();
+  const to = (flags & FLAG.to) === 0 ? undefined : readTarget(reader);
+  return { kind, subject, expectedOffset, stamp, stream, trace, to, body: reader.bytesAsView() };
 }
 
 /** The body of an append to several topics. */
 export function encodeTargetedBatches(batches: readonly TargetedBatch[]): Uint8Array {
   const room = batches.reduce((sum, { batch }) => sum + TARGET_BYTES_MAX + 13 + batch.length, 0);
-  const writer = new Writer(room);
+  const writer = new FieldWriter(room);
   for (const { to, expectedOffset, batch } of batches) {
-    writer.target(to);
+    writeTarget(writer, to);
     writer.u8(expectedOffset === undefined ? 0 : 1);
     writer.u64(expectedOffset ?? 0);
-    writer.block(batch);
+    writer.bytes(batch);
   }
-  return writer.bytes();
+  return writer.finishAsView();
 }
 
 /** Throws `UNAVAILABLE` if the bytes are invalid. Batches are copied, because the log changes them. */
 export function decodeTargetedBatches(body: Uint8Array): TargetedBatch[] {
-  const reader = new Reader(body);
+  const reader = new FieldReader(body, malformed);
   const batches: TargetedBatch[] = [];
   while (!reader.isAtEnd) {
-    const to = reader.target();
+    const to = readTarget(reader);
     const hasExpected = reader.u8() === 1;
     const expected = reader.u64();
     const expectedOffset = hasExpected ? expected : undefined;
-    batches.push({ to, expectedOffset, batch: reader.block().slice() });
+    batches.push({ to, expectedOffset, batch: reader.bytes() });
   }
   return batches;
 }
@@ -181,7 +179,7 @@ export function encodeForwardResults(results: readonly ForwardResult[]): Uint8Ar
   );
   let room = errors.reduce((sum, error) => sum + APPENDED_BYTES + (error?.length ?? 0), 0);
   for (const each of results) if (each.kind === "appendedAll") room += 16 * each.batches.length;
-  const writer = new Writer(room);
+  const writer = new FieldWriter(room);
   for (const [at, result] of results.entries()) {
     if (result.kind === "appended") {
       const { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch } = result.answer;
@@ -205,22 +203,22 @@ export function encodeForwardResults(results: readonly ForwardResult[]): Uint8Ar
       }
     } else {
       writer.u8(2);
-      writer.block(errors[at] as Uint8Array);
+      writer.bytes(errors[at] as Uint8Array);
     }
   }
-  return writer.bytes();
+  return writer.finishAsView();
 }
 
 /** Throws `UNAVAILABLE` unless the bytes contain exactly `count` results. */
 export function decodeForwardResults(bytes: Uint8Array, count: number): ForwardResult[] {
-  const reader = new Reader(bytes);
+  const reader = new FieldReader(bytes, malformed);
   const results: ForwardResult[] = [];
   for (let read = 0; read < count; read++) results.push(readResult(reader));
   reader.end();
   return results;
 }
 
-function readResult(reader: Reader): ForwardResult {
+function readResult(reader: FieldReader): ForwardResult {
   switch (reader.u8()) {
     case 0:
       return { kind: "appended", answer: readAnswer(reader) };
@@ -229,7 +227,7 @@ function readResult(reader: Reader): ForwardResult {
     case 1:
       return { kind: "producer", identity: { id: reader.u64(), epoch: reader.u32() } };
     case 2:
-      return { kind: "failed", error: decodeError(reader.block()) };
+      return { kind: "failed", error: decodeError(reader.bytesAsView()) };
     case 3: {
       const batches: AppendedBatch[] = [];
       for (let left = reader.u32(); left > 0; left--) {
@@ -242,7 +240,7 @@ function readResult(reader: Reader): ForwardResult {
   }
 }
 
-function readAnswer(reader: Reader): AppendAnswer {
+function readAnswer(reader: FieldReader): AppendAnswer {
   const [baseOffset, recordCount] = [reader.u64(), reader.u32()];
   const [term, timestampMs, duplicate] = [reader.u64(), reader.u64(), reader.u8() === 1];
   return { baseOffset, recordCount, term, timestampMs, duplicate };
@@ -255,100 +253,14 @@ function errorBytes(error: ProglogError): Uint8Array {
   return encodeError(new ProglogError(code, "the append failed on the leader", { notAppended }));
 }
 
-class Writer {
-  readonly #bytes: Uint8Array;
-  #at = 0;
-
-  constructor(room: number) {
-    this.#bytes = new Uint8Array(room);
-  }
-
-  u8(value: number): void {
-    this.#bytes[this.#at++] = value;
-  }
-
-  u32(value: number): void {
-    putU32(this.#bytes, this.#at, value);
-    this.#at += 4;
-  }
-
-  u64(value: number): void {
-    putU64(this.#bytes, this.#at, value);
-    this.#at += 8;
-  }
-
-  text(text: string): void {
-    const { written } = new TextEncoder().encodeInto(text, this.#bytes.subarray(this.#at + 2));
-    this.u8(written);
-    this.u8(written >>> 8);
-    this.#at += written;
-  }
-
-  block(block: Uint8Array): void {
-    this.u32(block.length);
-    this.#bytes.set(block, this.#at);
-    this.#at += block.length;
-  }
-
-  target({ topic, partition, create }: AppendTarget): void {
-    this.text(topic);
-    this.u32(partition);
-    this.u8(create === true ? 1 : 0);
-  }
-
-  bytes(): Uint8Array {
-    return this.#bytes.subarray(0, this.#at);
-  }
+function writeTarget(writer: FieldWriter, { topic, partition, create }: AppendTarget): void {
+  writer.shortText(topic);
+  writer.u32(partition);
+  writer.u8(create === true ? 1 : 0);
 }
 
-class Reader {
-  readonly #bytes: Uint8Array;
-  #at = 0;
-
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes;
-  }
-
-  u8(): number {
-    return this.#take(1)[0] as number;
-  }
-
-  u32(): number {
-    return getU32(this.#take(4), 0);
-  }
-
-  u64(): number {
-    const value = getU64(this.#take(8), 0);
-    if (!Number.isSafeInteger(value)) throw malformed();
-    return value;
-  }
-
-  text(): string {
-    const length = this.u8() | (this.u8() << 8);
-    return new TextDecoder().decode(this.#take(length));
-  }
-
-  block(): Uint8Array {
-    return this.#take(this.u32());
-  }
-
-  target(): AppendTarget {
-    return { topic: this.text(), partition: this.u32(), create: this.u8() === 1 };
-  }
-
-  get isAtEnd(): boolean {
-    return this.#at === this.#bytes.length;
-  }
-
-  end(): void {
-    if (!this.isAtEnd) throw malformed();
-  }
-
-  #take(length: number): Uint8Array {
-    if (length > this.#bytes.length - this.#at) throw malformed();
-    this.#at += length;
-    return this.#bytes.subarray(this.#at - length, this.#at);
-  }
+function readTarget(reader: FieldReader): AppendTarget {
+  return { topic: reader.shortText(), partition: reader.u32(), create: reader.u8() === 1 };
 }
 
 function malformed(): ProglogError {

@@ -2,7 +2,7 @@
  * The handshake on a connection between replicas. Its format is the same in all versions, because
  * it negotiates the protocol version. New fields can only be added at the end.
  */
-import { getU32, getU64, ProglogError, putU32, putU64 } from "../../base/index.ts";
+import { FieldReader, FieldWriter, ProglogError } from "../../base/index.ts";
 import type { ReplicaId } from "../../raft/index.ts";
 import * as limits from "../limits.ts";
 import { FRAME_HEAD_BYTES, RAFT_MAGIC, sealFrame } from "./frame.ts";
@@ -65,137 +65,93 @@ export type HelloAnswer =
 
 export function encodeHello(hello: Hello): Frame {
   const { from, to } = hello;
-  const writer = new Writer();
+  const writer = beginFrame();
   writer.u16(hello.protocolMin);
   writer.u16(hello.protocolMax);
   writer.u8(hello.lane === "control" ? 0 : 1);
-  writer.identity(from);
+  writeIdentity(writer, from);
   writer.u64(to.replicaId);
-  writer.text(to.name);
-  writer.text(hello.log);
-  return writer.frame();
+  writeText(writer, to.name);
+  writeText(writer, hello.log);
+  return finishFrame(writer);
 }
 
 /** Throws `UNAVAILABLE` if the body is not a valid hello. */
 export function decodeHello(body: Uint8Array): Hello {
-  const reader = new Reader(body);
+  const reader = new FieldReader(body, malformed);
   const [protocolMin, protocolMax, lane] = [reader.u16(), reader.u16(), reader.u8()];
   if (protocolMin > protocolMax || lane > 1) throw malformed();
-  const from = reader.identity();
-  const to = { replicaId: reader.u64(), name: reader.text() };
-  const log = reader.text();
+  const from = readIdentity(reader);
+  const to = { replicaId: reader.u64(), name: readText(reader) };
+  const log = readText(reader);
   return { protocolMin, protocolMax, lane: lane === 0 ? "control" : "data", from, to, log };
 }
 
 export function encodeAnswer(answer: HelloAnswer): Frame {
-  const writer = new Writer();
+  const writer = beginFrame();
   if (answer.kind === "welcome") {
     writer.u16(0);
     writer.u16(answer.protocol);
-    writer.identity(answer.from);
+    writeIdentity(writer, answer.from);
   } else {
     writer.u16(REFUSALS.findIndex((refusal) => refusal === answer.refusal) + 1);
-    writer.text(answer.text);
+    writeText(writer, answer.text);
   }
-  return writer.frame();
+  return finishFrame(writer);
 }
 
 /** Throws `UNAVAILABLE` if the body is not a valid answer. */
 export function decodeAnswer(body: Uint8Array): HelloAnswer {
-  const reader = new Reader(body);
+  const reader = new FieldReader(body, malformed);
   const code = reader.u16();
   if (code !== 0) {
-    return { kind: "refused", refusal: REFUSALS[code - 1] ?? "other", text: reader.text() };
+    return { kind: "refused", refusal: REFUSALS[code - 1] ?? "other", text: readText(reader) };
   }
-  return { kind: "welcome", protocol: reader.u16(), from: reader.identity() };
+  return { kind: "welcome", protocol: reader.u16(), from: readIdentity(reader) };
 }
 
-class Writer {
-  readonly #bytes: Uint8Array = new Uint8Array(FRAME_HEAD_BYTES + limits.peerHelloBytesMax);
-  #at = FRAME_HEAD_BYTES;
-
-  u8(value: number): void {
-    this.#bytes[this.#at++] = value;
-  }
-
-  u16(value: number): void {
-    this.u8(value);
-    this.u8(value >>> 8);
-  }
-
-  u64(value: number): void {
-    putU64(this.#bytes, this.#at, value);
-    this.#at += 8;
-  }
-
-  /** Writes the length as u16 and the text in UTF-8; text beyond the limit is truncated. */
-  text(text: string): void {
-    const bytes = new TextEncoder().encode(text).subarray(0, limits.peerNameBytesMax);
-    this.u16(bytes.length);
-    this.#bytes.set(bytes, this.#at);
-    this.#at += bytes.length;
-  }
-
-  identity(identity: PeerIdentity): void {
-    this.u64(identity.replicaId);
-    putU32(this.#bytes, this.#at, identity.featureLevelMax);
-    this.#at += 4;
-    this.u8(identity.damaged ? 1 : 0);
-    this.u64(identity.committedIndex);
-    this.text(identity.name);
-    this.text(identity.clusterName);
-    this.text(identity.clusterId);
-  }
-
-  frame(): Frame {
-    const { parts, bytes } = sealFrame([this.#bytes.subarray(0, this.#at)]);
-    return { parts: [RAFT_MAGIC, ...parts], bytes: RAFT_MAGIC.length + bytes };
-  }
+function beginFrame(): FieldWriter {
+  const writer = new FieldWriter();
+  writer.raw(new Uint8Array(FRAME_HEAD_BYTES));
+  return writer;
 }
 
-class Reader {
-  readonly #bytes: Uint8Array;
-  #at = 0;
+function finishFrame(writer: FieldWriter): Frame {
+  const { parts, bytes } = sealFrame([writer.finishAsView()]);
+  return { parts: [RAFT_MAGIC, ...parts], bytes: RAFT_MAGIC.length + bytes };
+}
 
-  constructor(bytes: Uint8Array) {
-    this.#bytes = bytes;
-  }
+function writeIdentity(writer: FieldWriter, identity: PeerIdentity): void {
+  writer.u64(identity.replicaId);
+  writer.u32(identity.featureLevelMax);
+  writer.u8(identity.damaged ? 1 : 0);
+  writer.u64(identity.committedIndex);
+  writeText(writer, identity.name);
+  writeText(writer, identity.clusterName);
+  writeText(writer, identity.clusterId);
+}
 
-  u8(): number {
-    return this.#take(1)[0] as number;
-  }
+function readIdentity(reader: FieldReader): PeerIdentity {
+  return {
+    replicaId: reader.u64(),
+    featureLevelMax: reader.u32(),
+    damaged: reader.u8() === 1,
+    committedIndex: reader.u64(),
+    name: readText(reader),
+    clusterName: readText(reader),
+    clusterId: readText(reader),
+  };
+}
 
-  u16(): number {
-    return this.u8() | (this.u8() << 8);
-  }
+/** A short text, truncated at the limit. */
+function writeText(writer: FieldWriter, text: string): void {
+  const bytes = new TextEncoder().encode(text).subarray(0, limits.peerNameBytesMax);
+  writer.u16(bytes.length);
+  writer.raw(bytes);
+}
 
-  u64(): number {
-    const value = getU64(this.#take(8), 0);
-    if (!Number.isSafeInteger(value)) throw malformed();
-    return value;
-  }
-
-  text(): string {
-    const length = this.u16();
-    if (length > limits.peerNameBytesMax) throw malformed();
-    return Buffer.from(this.#take(length)).toString("utf8");
-  }
-
-  identity(): PeerIdentity {
-    const replicaId = this.u64();
-    const featureLevelMax = getU32(this.#take(4), 0);
-    const damaged = this.u8() === 1;
-    const committedIndex = this.u64();
-    const [name, clusterName, clusterId] = [this.text(), this.text(), this.text()];
-    const build = { featureLevelMax, damaged, committedIndex };
-    return { replicaId, ...build, name, clusterName, clusterId };
-  }
-
-  #take(length: number): Uint8Array {
-    if (length > this.#bytes.length - this.#at) throw malformed();
-    this.#at += length;
-    return this.#bytes.subarray(this.#at - length, this.#at);
-  }
+function readText(reader: FieldReader): string {
+  return reader.shortText(limits.peerNameBytesMax);
 }
 
 function malformed(): ProglogError {

@@ -1,7 +1,18 @@
-import { getU32, getU64, ProglogError, putU32, putU64 } from "../base/index.ts";
+/**
+ * Little-endian fields, one after the other, for stored data and for messages between servers.
+ *
+ *     bytes       length u32 · bytes
+ *     text        the same, in UTF-8; the length 2^32−1 stands for null
+ *     short text  length u16 · UTF-8
+ */
+import { assert } from "./assert.ts";
+import { getU32, getU64, putU32, putU64 } from "./bytes.ts";
+import type { ProglogError } from "./errors.ts";
+import { getUtf8, putUtf8, utf8Length } from "./utf8.ts";
 
 /** The length that stands for null. */
 const NULL_LENGTH = 0xffff_ffff;
+const SHORT_TEXT_BYTES_MAX = 0xffff;
 const BYTES_INITIAL = 256;
 
 const encoder = new TextEncoder();
@@ -9,16 +20,11 @@ const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 /** The encoded size of a text. */
-export function textBytes(text: string): number {
+export function textFieldBytes(text: string): number {
   return 4 + (text === "" ? 0 : encoder.encode(text).length);
 }
 
-/**
- * Writes little-endian fields one after the other.
- *
- *     bytes    length u32 · bytes
- *     text     the same, in UTF-8; the length 2^32−1 stands for null
- */
+/** Writes into one buffer, which is copied only if it must grow beyond `bytesExpected`. */
 export class FieldWriter {
   #bytes: Uint8Array;
   #end = 0;
@@ -30,6 +36,11 @@ export class FieldWriter {
   u8(value: number): void {
     const at = this.#reserve(1);
     this.#bytes[at] = value;
+  }
+
+  u16(value: number): void {
+    this.u8(value);
+    this.u8(value >>> 8);
   }
 
   /** Negative 32-bit numbers are stored as their two's complement. */
@@ -49,6 +60,14 @@ export class FieldWriter {
     else this.bytes(encoder.encode(text));
   }
 
+  shortText(text: string): void {
+    const length = utf8Length(text);
+    assert(length <= SHORT_TEXT_BYTES_MAX, "the caller limits a short text");
+    this.u16(length);
+    const at = this.#reserve(length);
+    putUtf8(this.#bytes, at, text, length);
+  }
+
   bytes(bytes: Uint8Array): void {
     this.u32(bytes.length);
     this.raw(bytes);
@@ -65,6 +84,11 @@ export class FieldWriter {
     return this.#end === this.#bytes.length ? this.#bytes : this.#bytes.slice(0, this.#end);
   }
 
+  /** The same without a copy, for bytes that are not kept for long. */
+  finishAsView(): Uint8Array {
+    return this.#bytes.subarray(0, this.#end);
+  }
+
   #reserve(length: number): number {
     const at = this.#end;
     this.#end += length;
@@ -77,20 +101,24 @@ export class FieldWriter {
   }
 }
 
-/** Reads what `FieldWriter` wrote. Throws `UNSUPPORTED_FORMAT` if the bytes are malformed. */
+/** Reads what `FieldWriter` wrote. Throws the error of `malformed` if the bytes are invalid. */
 export class FieldReader {
+  /** The error of the format. `why` is a predicate, such as "is truncated". */
+  readonly malformed: (why: string) => ProglogError;
   readonly #bytes: Uint8Array;
-  readonly #what: string;
   #at = 0;
 
-  /** `what` begins the error message. */
-  constructor(bytes: Uint8Array, what: string) {
+  constructor(bytes: Uint8Array, malformed: (why: string) => ProglogError) {
     this.#bytes = bytes;
-    this.#what = what;
+    this.malformed = malformed;
   }
 
   u8(): number {
     return this.#bytes[this.#skip(1)] as number;
+  }
+
+  u16(): number {
+    return this.u8() | (this.u8() << 8);
   }
 
   u32(): number {
@@ -124,11 +152,26 @@ export class FieldReader {
     }
   }
 
+  /** Invalid UTF-8 becomes U+FFFD, because a sender may have cut the text within a character. */
+  shortText(bytesMax: number = SHORT_TEXT_BYTES_MAX): string {
+    const length = this.u16();
+    if (length > bytesMax) throw this.malformed("has a text that is too long");
+    const at = this.#skip(length);
+    return getUtf8(this.#bytes, at, at + length);
+  }
+
   /** A copy, so that it does not keep the whole input in memory. */
   bytes(): Uint8Array {
     const length = this.u32();
     const at = this.#skip(length);
     return this.#bytes.slice(at, at + length);
+  }
+
+  /** The same without a copy. */
+  bytesAsView(): Uint8Array {
+    const length = this.u32();
+    const at = this.#skip(length);
+    return this.#bytes.subarray(at, at + length);
   }
 
   /** A copy of everything that was not read yet. */
@@ -148,13 +191,13 @@ export class FieldReader {
     return this.#bytes.slice(at, this.#at);
   }
 
-  /** Checks that everything was read. */
-  end(): void {
-    if (this.#at !== this.#bytes.length) throw this.malformed("has extra bytes");
+  get isAtEnd(): boolean {
+    return this.#at === this.#bytes.length;
   }
 
-  malformed(why: string): ProglogError {
-    return new ProglogError("UNSUPPORTED_FORMAT", `${this.#what} ${why}`);
+  /** Checks that everything was read. */
+  end(): void {
+    if (!this.isAtEnd) throw this.malformed("has extra bytes");
   }
 
   #skip(length: number): number {
