@@ -82,6 +82,7 @@ export { encodeTexts } from "./records/texts.ts";
 export * from "./printable.ts";
 export { readable, type ValueReader } from "./records/value.ts";
 export * from "./servers.ts";
+export { largestShare, Shares } from "./shares.ts";
 export { TableUsage } from "./table-usage.ts";
 export * from "./input/text.ts";
 export * from "./topic.ts";

@@ -1,5 +1,5 @@
+import { Shares } from "../base/index.ts";
 import * as limits from "./limits.ts";
-import { Shares } from "./shares.ts";
 import type { GroupTable } from "./table.ts";
 
 /** What the bytes in the table are for. */

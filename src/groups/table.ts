@@ -1,4 +1,4 @@
-import { FieldWriter, textFieldBytes } from "../base/index.ts";
+import { FieldWriter, Shares, textFieldBytes } from "../base/index.ts";
 import type { Entry, FieldReader } from "../base/index.ts";
 import {
   decodeEntry,
@@ -10,7 +10,6 @@ import {
   withSign,
 } from "./entry-codec.ts";
 import * as limits from "./limits.ts";
-import { Shares } from "./shares.ts";
 import { NEW_GROUP } from "./stored.ts";
 import type { GroupPartition, OffsetChange, StoredGroup, StoredOffset } from "./stored.ts";
 

@@ -1,3 +1,4 @@
+import { Shares } from "../../base/index.ts";
 import type { TopicTable } from "../../log/index.ts";
 import * as limits from "../limits.ts";
 
@@ -17,20 +18,18 @@ export function topicsUsedRatio({ partitionCount, encodedBytes }: TableSize): nu
  */
 export class TopicCreators {
   readonly #creatorByTopic = new Map<string, string>();
-  readonly #countByCreator = new Map<string, number>();
+  readonly #countByCreator = new Shares();
 
   created(topic: string, subject: string): void {
     this.#creatorByTopic.set(topic, subject);
-    this.#countByCreator.set(subject, this.countOf(subject) + 1);
+    this.#countByCreator.add(subject, 1);
   }
 
   deleted(topic: string): void {
     const subject = this.#creatorByTopic.get(topic);
     if (subject === undefined) return;
     this.#creatorByTopic.delete(topic);
-    const count = this.countOf(subject) - 1;
-    if (count > 0) this.#countByCreator.set(subject, count);
-    else this.#countByCreator.delete(subject);
+    this.#countByCreator.add(subject, -1);
   }
 
   clear(): void {
@@ -39,18 +38,11 @@ export class TopicCreators {
   }
 
   countOf(subject: string): number {
-    return this.#countByCreator.get(subject) ?? 0;
+    return this.#countByCreator.of(subject);
   }
 
   largest(): string | undefined {
-    let largest: string | undefined;
-    let most = 0;
-    for (const [subject, count] of this.#countByCreator) {
-      if (count <= most) continue;
-      largest = subject;
-      most = count;
-    }
-    return largest;
+    return this.#countByCreator.largest;
   }
 
   /**

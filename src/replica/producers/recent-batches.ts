@@ -1,3 +1,5 @@
+import { largestShare } from "../../base/index.ts";
+
 /**
  * A subject can grow while it has at most this part of the room that the others leave. So the largest
  * is refused first, and always leaves room for smaller ones: the dynamic thresholds of Choudhury and
@@ -66,14 +68,7 @@ export class RecentBatches {
   }
 
   largestOwner(): string | undefined {
-    let largest: string | undefined;
-    let most = 0;
-    for (const [owner, { bytes }] of this.#byOwner) {
-      if (bytes <= most) continue;
-      largest = owner;
-      most = bytes;
-    }
-    return largest;
+    return largestShare(this.#byOwner, ({ bytes }) => bytes);
   }
 
   /** Counts a row that became recent, or with negative `bytes` one that no longer is. */

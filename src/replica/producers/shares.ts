@@ -1,3 +1,4 @@
+import { largestShare } from "../../base/index.ts";
 import type { Producer } from "./codec.ts";
 
 /**
@@ -28,14 +29,7 @@ export class ProducerShares {
 
   /** The owner with the most producers; empty if there is none. */
   largestOwner(): string {
-    let largest = "";
-    let most = 0;
-    for (const [owner, { size }] of this.#byOwner) {
-      if (size <= most) continue;
-      largest = owner;
-      most = size;
-    }
-    return largest;
+    return largestShare(this.#byOwner, ({ size }) => size) ?? "";
   }
 
   /** Adds the most recently used producer. */

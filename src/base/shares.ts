@@ -1,0 +1,51 @@
+/**
+ * The subject with the largest share; undefined if none is above 0. Of equal ones it is the first in the map. That order
+ * can differ between replicas, so the result must not decide replicated state.
+ */
+export function largestShare<Usage>(
+  bySubject: ReadonlyMap<string, Usage>,
+  shareOf: (usage: Usage) => number,
+): string | undefined {
+  let largest: string | undefined;
+  let most = 0;
+  for (const [subject, usage] of bySubject) {
+    const share = shareOf(usage);
+    if (share <= most) continue;
+    largest = subject;
+    most = share;
+  }
+  return largest;
+}
+
+/** The amount that each subject uses of something that all share. The subject "" stands for unknown ones. */
+export class Shares {
+  readonly #bySubject = new Map<string, number>();
+  #total = 0;
+
+  get total(): number {
+    return this.#total;
+  }
+
+  /** The subject that uses most. Looks at all subjects. */
+  get largest(): string | undefined {
+    return largestShare(this.#bySubject, (amount) => amount);
+  }
+
+  of(subject: string): number {
+    return this.#bySubject.get(subject) ?? 0;
+  }
+
+  /** A negative amount is given back. */
+  add(subject: string, amount: number): void {
+    if (amount === 0) return;
+    const sum = this.of(subject) + amount;
+    if (sum === 0) this.#bySubject.delete(subject);
+    else this.#bySubject.set(subject, sum);
+    this.#total += amount;
+  }
+
+  clear(): void {
+    this.#bySubject.clear();
+    this.#total = 0;
+  }
+}
