@@ -14,6 +14,7 @@ import { LOG_METHODS } from "../../src/api/index.ts";
 import * as limits from "../../src/grpc/limits.ts";
 import { widenWindows } from "../../src/grpc/server.ts";
 import { Frames } from "../../src/kafka/frames.ts";
+import { takeFrames } from "../../src/kafka/testing/take-frames.ts";
 import { LoopWatch } from "../support/loop-watch.ts";
 import { answerParent } from "./answer-parent.ts";
 
@@ -105,7 +106,7 @@ const KAFKA_ANSWER_BYTES = 16;
 const kafka = createSocketServer((socket) => {
   const frames = new Frames();
   socket.on("data", (chunk: Buffer) => {
-    for (const frame of frames.take(chunk)) {
+    for (const frame of takeFrames(frames, chunk)) {
       const answer = Buffer.alloc(KAFKA_ANSWER_BYTES);
       answer.writeInt32BE(KAFKA_ANSWER_BYTES - Frames.LENGTH_BYTES);
       frame.copy(answer, Frames.LENGTH_BYTES, 4, 8);

@@ -6,6 +6,7 @@ import type { Api, ApiTable } from "../../src/kafka/api.ts";
 import type { Decoded, Encodable } from "../../src/kafka/fields.ts";
 import { Frames } from "../../src/kafka/frames.ts";
 import { decodeResponseHeader, encodeRequestHeader } from "../../src/kafka/messages/index.ts";
+import { takeFrames } from "../../src/kafka/testing/take-frames.ts";
 import { WireReader, WireWriter } from "../../src/kafka/wire.ts";
 
 interface Waiting {
@@ -23,7 +24,7 @@ export class KafkaSocket {
   private constructor(socket: Socket) {
     this.#socket = socket;
     socket.on("data", (chunk: Buffer) => {
-      for (const frame of this.#frames.take(chunk)) this.#waiting.shift()?.resolve(frame);
+      for (const frame of takeFrames(this.#frames, chunk)) this.#waiting.shift()?.resolve(frame);
     });
     socket.on("close", () => {
       const error = new Error("the server closed the connection");

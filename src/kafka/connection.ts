@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { Deque, ProglogError } from "../base/index.ts";
+import { assert, Deque, ProglogError } from "../base/index.ts";
 import type { CallKind, CallObserver, ObservedCall } from "../base/index.ts";
 import type { Account } from "../service/index.ts";
 import { KafkaCall } from "./call.ts";
@@ -18,7 +18,7 @@ import type { RequestHeader } from "./messages/index.ts";
 import { Outbox } from "./outbox.ts";
 import { ProducerOrder } from "./producer-order.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
-import type { DecodedRequest, Handler, WriteAnswer } from "./requests/index.ts";
+import type { Handler, WriteAnswer } from "./requests/index.ts";
 import { RequestRoom } from "./request-memory.ts";
 import type { Room } from "./request-memory.ts";
 import { areTurnsTaken, ownTurn } from "./long-steps.ts";
@@ -46,6 +46,11 @@ interface Exchange {
   /** Undefined: the client wants none. */
   answer: Buffer[] | undefined;
 }
+
+/** The work of a request has begun, or needs room first. */
+type Attempt =
+  | { readonly hasRoom: true; readonly answer: Promise<WriteAnswer | undefined> }
+  | { readonly hasRoom: false; readonly workBytes: number };
 
 const NO_BYTES: Buffer = Buffer.alloc(0);
 
@@ -325,19 +330,24 @@ export class KafkaConnection {
   }
 
   async #answer(exchange: Exchange, header: RequestHeader): Promise<Buffer[] | undefined> {
+    // Decoding a large request is a long step.
     const isLarge = exchange.bytes > limits.kafkaReadAheadBytes;
     let hasWaited = false;
-    let begun: ReturnType<DecodedRequest["answer"]> | number | undefined;
-    // At most twice: the second time, it has its room.
-    while (typeof begun !== "object") {
-      if (begun !== undefined) await exchange.room.waitToWork(begun);
-      hasWaited = begun !== undefined || (isLarge && areTurnsTaken());
-      if (isLarge && hasWaited) await ownTurn();
-      begun = this.#begin(exchange, header);
+    if (isLarge && areTurnsTaken()) {
+      hasWaited = true;
+      await ownTurn();
+    }
+    let begun = this.#tryToBegin(exchange, header);
+    if (!begun.hasRoom) {
+      hasWaited = true;
+      await exchange.room.waitToWork(begun.workBytes);
+      if (isLarge) await ownTurn();
+      begun = this.#tryToBegin(exchange, header);
+      assert(begun.hasRoom, "a request keeps the room that it has waited for");
     }
     // The next Produce request may begin only now, so that the batches keep their order.
     if (hasWaited) this.#proceed();
-    const write = await begun;
+    const write = await begun.answer;
     if (write === undefined) return undefined;
     const writer = new WireWriter();
     encodeResponseHeader(writer, header);
@@ -349,7 +359,7 @@ export class KafkaConnection {
    * Decodes the request and begins its work, or returns the room that it must wait for. Only decoding
    * shows that size. The decoded request is then dropped, because it is much larger than its bytes.
    */
-  #begin(exchange: Exchange, header: RequestHeader): Promise<WriteAnswer | undefined> | number {
+  #tryToBegin(exchange: Exchange, header: RequestHeader): Attempt {
     if (this.#isOver) throw new ProglogError("CANCELLED", "the connection is being closed");
     const { handler, room } = exchange;
     const reader = new WireReader(exchange.frame);
@@ -357,7 +367,8 @@ export class KafkaConnection {
     const request = handler.decode(reader, header.apiVersion);
     // This turn has had its long step.
     if (reader.elements >= limits.kafkaElementsPerTurn) void ownTurn();
-    if (!room.tryToWork(request.workBytes)) return request.workBytes;
+    const { workBytes } = request;
+    if (!room.tryToWork(workBytes)) return { hasRoom: false, workBytes };
     exchange.state = "running";
     exchange.frame = NO_BYTES;
     const call = new KafkaCall(this.#options.services, this.#login, {
@@ -371,7 +382,7 @@ export class KafkaConnection {
     });
     const answer = request.answer(call);
     if (handler.isHandedOver) room.end();
-    return answer;
+    return { hasRoom: true, answer };
   }
 
   /** Other requests wait for room: answers a fetch early, and closes the connection if it stalls. */

@@ -1,5 +1,4 @@
 import { ProglogError } from "../base/index.ts";
-import * as limits from "./limits.ts";
 
 /**
  * Splits a stream into messages, each of which follows its length (int32). Memory is used only for
@@ -30,23 +29,12 @@ export class Frames {
     return this.#received;
   }
 
-  /**
-   * Adds bytes, and returns the messages that they complete. Throws `INVALID_ARGUMENT` for a wrong length, or one
-   * above `bytesMax`.
-   */
-  take(chunk: Buffer, bytesMax: number = limits.kafkaRequestBytesMax): Buffer[] {
-    this.add(chunk);
-    const frames: Buffer[] = [];
-    for (let frame = this.next(bytesMax); frame; frame = this.next(bytesMax)) frames.push(frame);
-    return frames;
-  }
-
   add(chunk: Buffer): void {
     this.#chunks.push(chunk);
     this.#received += chunk.length;
   }
 
-  /** Removes the first message; undefined if it is not complete. Throws as `take`. */
+  /** Removes the first message; undefined if it is not complete. Throws as `nextLength`. */
   next(bytesMax: number): Buffer | undefined {
     const length = this.nextLength(bytesMax);
     if (length === undefined) return undefined;
@@ -59,7 +47,10 @@ export class Frames {
     return bytes.subarray(Frames.LENGTH_BYTES, end);
   }
 
-  /** The length that the first message declares; undefined if it has not arrived. Throws as `take`. */
+  /**
+   * The length that the first message declares; undefined if it has not arrived. Throws `INVALID_ARGUMENT` if it is
+   * negative or above `bytesMax`.
+   */
   nextLength(bytesMax: number): number | undefined {
     if (this.#received < Frames.LENGTH_BYTES) return undefined;
     if ((this.#chunks[0] as Buffer).length < Frames.LENGTH_BYTES) {

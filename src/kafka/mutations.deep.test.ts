@@ -6,6 +6,7 @@ import type { Random } from "../base/index.ts";
 import { Frames } from "./frames.ts";
 import { APIS, decodeRequestHeader, encodeRequestHeader, findApi } from "./messages/index.ts";
 import { randomMessage } from "./testing/random-message.ts";
+import { takeFrames } from "./testing/take-frames.ts";
 import { WireReader, WireWriter } from "./wire.ts";
 
 const REQUESTS = 1_000_000;
@@ -26,7 +27,7 @@ test("a million mutated requests are decoded or rejected", () => {
     for (let round = 0; round < ROUNDS; round++) {
       const bytes = mutated(original, random);
       try {
-        const [frame] = new Frames().take(bytes);
+        const [frame] = takeFrames(new Frames(), bytes);
         if (frame === undefined) continue;
         const reader = new WireReader(frame);
         const header = decodeRequestHeader(reader);

@@ -18,6 +18,7 @@ import {
 import type { Api, ApiTable } from "../../src/kafka/api.ts";
 import type { Decoded } from "../../src/kafka/fields.ts";
 import { Frames } from "../../src/kafka/frames.ts";
+import { takeFrames } from "../../src/kafka/testing/take-frames.ts";
 import { WireReader, WireWriter } from "../../src/kafka/wire.ts";
 import { startTestServer } from "../../src/testing/index.ts";
 import type { TestServer } from "../../src/testing/index.ts";
@@ -79,7 +80,7 @@ class RawClient implements Disposable {
 
 async function* framesOf(socket: Socket): AsyncGenerator<Buffer> {
   const frames = new Frames();
-  for await (const chunk of socket as AsyncIterable<Buffer>) yield* frames.take(chunk);
+  for await (const chunk of socket as AsyncIterable<Buffer>) yield* takeFrames(frames, chunk);
 }
 
 function frameOf<T extends ApiTable>(

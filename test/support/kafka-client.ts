@@ -6,6 +6,7 @@ import type { Api, ApiTable } from "../../src/kafka/api.ts";
 import type { Decoded } from "../../src/kafka/fields.ts";
 import { Frames } from "../../src/kafka/frames.ts";
 import { decodeResponseHeader, encodeRequestHeader } from "../../src/kafka/messages/index.ts";
+import { takeFrames } from "../../src/kafka/testing/take-frames.ts";
 import { WireReader, WireWriter } from "../../src/kafka/wire.ts";
 
 /** A connection to the port for Kafka's clients that sends any request, in any order. */
@@ -66,6 +67,6 @@ export class KafkaClient implements Disposable {
 
 async function* framesOf(socket: Socket): AsyncGenerator<Buffer, undefined> {
   const frames = new Frames();
-  for await (const chunk of socket as AsyncIterable<Buffer>) yield* frames.take(chunk);
+  for await (const chunk of socket as AsyncIterable<Buffer>) yield* takeFrames(frames, chunk);
   return undefined;
 }
