@@ -1,6 +1,7 @@
 /** The bytes are those of version 0.2.0, which can be the other side during an upgrade. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { isTopicName } from "../../base/index.ts";
 import {
   decodeForwardRequest,
   decodeForwardResults,
@@ -8,6 +9,7 @@ import {
   encodeForwardRequest,
   encodeForwardResults,
   encodeTargetedBatches,
+  forwardedBytes,
 } from "./codec.ts";
 import type { ForwardedAppend, ForwardRequest, ForwardResult } from "./codec.ts";
 
@@ -75,6 +77,20 @@ test("results have the released bytes", () => {
 test("a byte order mark at the start of a subject reaches the leader", () => {
   const request = { ...REQUEST, appends: [{ ...APPEND, subject: "\uFEFFadmin" }] };
   assert.deepEqual(decodeForwardRequest(encodeForwardRequest(request)), request);
+});
+
+test("an invalid name of a topic is still invalid on the leader, and fits into the counted size", () => {
+  for (const topic of ["x".repeat(250), "x".repeat(70_000), "€".repeat(249), "\uFEFFt"]) {
+    const to = { ...TO, topic };
+    const append = { ...APPEND, to };
+    const bytes = encodeForwardRequest({ ...REQUEST, appends: [append] });
+    assert.ok(bytes.length <= 16 + forwardedBytes(append));
+    const body = encodeTargetedBatches([{ to, expectedOffset: undefined, batch: APPEND.body }]);
+    for (const each of [...decodeForwardRequest(bytes).appends, ...decodeTargetedBatches(body)]) {
+      assert.equal(each.to?.topic.slice(0, 249), topic.slice(0, 249));
+      assert.equal(isTopicName(each.to.topic), false);
+    }
+  }
 });
 
 test("the body of a request is not copied when it is decoded", () => {

@@ -68,15 +68,18 @@ const HEAD_BYTES = 16;
 /** The maximum size of the fields before a body, without the subject. */
 const APPEND_HEAD_BYTES_MAX = 105;
 const FLAG = { expectedOffset: 1, stamp: 2, stream: 4, trace: 8, to: 16 } as const;
-/** A topic has a name of ASCII characters. */
-const TARGET_BYTES_MAX = 7 + limits.topicNameCharsMax;
+/**
+ * Only the leader checks the name of a topic, so it can have any length here. With one character more than a name may
+ * have, the leader rejects it as it would reject the whole name.
+ */
+const TOPIC_CHARS_SENT_MAX = limits.topicNameCharsMax + 1;
 const APPENDED_BYTES = 38;
 /** Larger errors are replaced by a short one. */
 const ERROR_BYTES_MAX = 4_096;
 
 /** The maximum size of an append in a request. */
 export function forwardedBytes({ subject, to, body }: ForwardedAppend): number {
-  const target = to === undefined ? 0 : TARGET_BYTES_MAX;
+  const target = to === undefined ? 0 : targetBytes(to);
   return APPEND_HEAD_BYTES_MAX + target + 3 * subject.length + body.length;
 }
 
@@ -148,7 +151,7 @@ function readAppend(reader: FieldReader): ForwardedAppend {
 
 /** The body of an append to several topics. */
 export function encodeTargetedBatches(batches: readonly TargetedBatch[]): Uint8Array {
-  const room = batches.reduce((sum, { batch }) => sum + TARGET_BYTES_MAX + 13 + batch.length, 0);
+  const room = batches.reduce((sum, { to, batch }) => sum + targetBytes(to) + 13 + batch.length, 0);
   const writer = new FieldWriter(room);
   for (const { to, expectedOffset, batch } of batches) {
     writeTarget(writer, to);
@@ -253,8 +256,13 @@ function errorBytes(error: ProglogError): Uint8Array {
   return encodeError(new ProglogError(code, "the append failed on the leader", { notAppended }));
 }
 
+/** The maximum size of a target. */
+function targetBytes({ topic }: AppendTarget): number {
+  return 7 + 3 * Math.min(topic.length, TOPIC_CHARS_SENT_MAX);
+}
+
 function writeTarget(writer: FieldWriter, { topic, partition, create }: AppendTarget): void {
-  writer.shortText(topic);
+  writer.shortText(topic.slice(0, TOPIC_CHARS_SENT_MAX));
   writer.u32(partition);
   writer.u8(create === true ? 1 : 0);
 }
