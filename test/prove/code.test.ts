@@ -60,16 +60,4 @@ test("parts add up while the code is the same, and are none of other code", (t) 
   assert.deepEqual(result.parts, { 2: { kills: 4 }, 7: { kills: 3 } });
   assert.deepEqual([result.commit, result.seconds], ["bbbb", 1.9]);
   assert.deepEqual(later.of("a proof, blind", "code-2").parts, {});
-
-  const last = new Results(folder, "cccc");
-  last.keep("a proof, blind", "code-2", "only a word differs");
-  last.add("a proof, blind", "code-2", { part: 3, figures: { kills: 5 }, seconds: 1 });
-  last.keep("a proof, blind", "code-2", "the same code, and nothing to keep");
-  last.keep("a proof, blind", "code-3", "another word");
-  const { parts, kept } = last.of("a proof, blind", "code-3");
-  assert.deepEqual(Object.keys(parts), ["2", "3", "7"]);
-  assert.deepEqual(kept, [
-    { parts: 2, commit: "bbbb", reason: "only a word differs" },
-    { parts: 1, commit: "cccc", reason: "another word" },
-  ]);
 });

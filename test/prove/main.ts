@@ -1,7 +1,7 @@
 /**
  * The longest checks, started by hand: `npm run prove`. Each proof runs in parts, each part in its own
- * process. The result of every successful part is stored in `test/prove/results/`. A later run continues
- * from there, on any machine, as long as the code that the proof runs has not changed.
+ * process. The result of every successful part is stored in `.prove/`, which Git ignores. A later run
+ * continues from there, as long as the code that the proof runs has not changed.
  *
  *     npm run prove                     all parts without a result for the present code
  *     npm run prove -- bits kills       only proofs whose name contains one of these
@@ -9,8 +9,6 @@
  *     npm run prove -- --minutes 30     starts no part after 30 minutes
  *     npm run prove -- --workers 1      number of parts that run at the same time
  *     npm run prove -- --json FILE      writes the results as JSON
- *     npm run prove -- storms --keep "only comments have changed"
- *                                       keeps results of earlier code, and stores the reason
  *
  * Exit code 1 when a part failed.
  */
@@ -26,7 +24,7 @@ import { Results } from "./results.ts";
 
 const ROOT = dirname(dirname(import.meta.dirname));
 const FOLDERS = ["src", "sim", "test"];
-const RESULTS = "test/prove/results";
+const RESULTS = ".prove";
 const PART_MINUTES_MAX = 30;
 
 interface Found {
@@ -55,7 +53,7 @@ async function findProofs(): Promise<Found[]> {
 function commitHere(): string {
   const git = (...args: string[]): string =>
     execFileSync("git", args, { cwd: ROOT, encoding: "utf8" }).trim();
-  const isChanged = git("status", "--porcelain", "--", ...FOLDERS, `:!${RESULTS}`) !== "";
+  const isChanged = git("status", "--porcelain", "--", ...FOLDERS) !== "";
   return `${git("rev-parse", "--short=10", "HEAD")}${isChanged ? " with changes" : ""}`;
 }
 
@@ -135,19 +133,13 @@ async function main(): Promise<number> {
       minutes: { type: "string", default: "Infinity" },
       workers: { type: "string", default: String(Math.min(2, availableParallelism())) },
       json: { type: "string" },
-      keep: { type: "string" },
     },
   });
-  const commit = commitHere();
-  const results = new Results(join(ROOT, RESULTS), commit);
+  const results = new Results(join(ROOT, RESULTS), commitHere());
   const isChosen = ({ proof }: Found): boolean =>
     positionals.length === 0 || positionals.some((part) => proof.name.includes(part));
   const found = (await findProofs()).filter(isChosen);
   if (found.length === 0) throw new Error(`no proof has a name with ${positionals.join(" or ")}`);
-  if (values.keep !== undefined) {
-    if (positionals.length === 0) throw new Error("--keep needs the names of proofs");
-    for (const { proof, code } of found) results.keep(proof.name, code, values.keep);
-  }
   const run = { results, workers: Number(values.workers), msMax: Number(values.minutes) * 60_000 };
   const failed = values.list ? 0 : await runProofs(found, run);
   printState(found, results);

@@ -3,7 +3,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Answers } from "./interview.ts";
 
-const FILE = join(import.meta.dirname, "../../prove/results/kafka-reference-answers.json");
+const FILE = join(import.meta.dirname, "../../fixtures/kafka-reference-answers.json");
 
 export function readAnswers(): Answers {
   return JSON.parse(readFileSync(FILE, "utf8")) as Answers;
