@@ -16,9 +16,9 @@ import { REPLICA_BUGS } from "./replica-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { TOPIC_BUGS } from "./topic-bugs.ts";
 
-export type { Bug, Finder, Mistake } from "./bug.ts";
-export { type Found, sweep } from "./sweep.ts";
-export { findAgain, plant, type PlantedSimulator } from "./workshop.ts";
+export type { Mistake } from "./bug.ts";
+export { sweep } from "./sweep.ts";
+export { findAgain, plant } from "./workshop.ts";
 
 export const MISTAKES: readonly Mistake[] = [
   ...CORE_BUGS,

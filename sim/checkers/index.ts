@@ -13,31 +13,10 @@
  * events, so a fault of a replica cannot hide itself; each checker has a test in which it reports a
  * violation.
  */
-export { Committed } from "./committed.ts";
-export { Durable } from "./durable.ts";
-export { DurableMajority } from "./durable-majority.ts";
-export { ElectionSafety } from "./election-safety.ts";
-export {
-  type AppendAttempt,
-  checkHistory,
-  type OffsetRead,
-  type Operation,
-  type TailRead,
-} from "./history.ts";
+export { type AppendAttempt, checkHistory, type Operation } from "./history.ts";
 export { LogStart } from "./log-start.ts";
-export { LogMatching } from "./log-matching.ts";
-export { Monotone } from "./monotone.ts";
-export type {
-  Checker,
-  EntryFacts,
-  LogFacts,
-  Report,
-  Role,
-  StateFacts,
-  VoteFacts,
-} from "./observation.ts";
+export type { EntryFacts, LogFacts, Report, StateFacts, VoteFacts } from "./observation.ts";
 export { OneCluster } from "./one-cluster.ts";
-export { OneVote } from "./one-vote.ts";
 export { Participants, type Participation } from "./participants.ts";
 export {
   checkDrain,
@@ -47,7 +26,6 @@ export {
   type Holding,
   type Sequenced,
   type Session,
-  type Tally,
 } from "./sessions.ts";
 export { checkTopicHistory, type TopicAttempt, type TopicRead } from "./topic-history.ts";
 export {

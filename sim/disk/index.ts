@@ -28,16 +28,6 @@
  * them.
  */
 export { FaultDisk, type FaultDiskOptions } from "./fault-disk.ts";
-export type { Hold } from "./call-queue.ts";
 export type { CrashOptions } from "./crash.ts";
-export {
-  diskError,
-  type CallMatch,
-  type DiskCall,
-  type DiskCallKind,
-  type DiskErrorCode,
-  type Effect,
-  type Injection,
-} from "./faults.ts";
-export type { Medium, Side } from "./medium.ts";
-export type { DirectoryOperation } from "./tree.ts";
+export { diskError, type DiskCallKind, type DiskErrorCode, type Injection } from "./faults.ts";
+export type { Side } from "./medium.ts";

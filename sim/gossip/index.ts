@@ -7,14 +7,7 @@
  *
  * Messages are not encoded: they are passed as objects, and only their size is computed.
  */
-export {
-  Cluster,
-  type ClusterOptions,
-  SimulatedMember,
-  startCluster,
-  type Traffic,
-} from "./cluster.ts";
-export { type SimulatedCodec, simulatedCodec, streamBytes } from "./codec.ts";
+export { Cluster, SimulatedMember, startCluster } from "./cluster.ts";
+export { type SimulatedCodec, simulatedCodec } from "./codec.ts";
 export { measureCost, measureMistakes, measureSpeed } from "./measure.ts";
 export type { Trouble } from "./measure.ts";
-export { Network, type NetworkOptions } from "./network.ts";

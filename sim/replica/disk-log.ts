@@ -15,16 +15,6 @@ export interface DiskEntry extends EntryFacts {
   readonly recordCount: number;
 }
 
-/**
- * The entries in a directory's segments up to the first frame with a wrong checksum, in each
- * segment. Parsed from `docs/format.md`, without the code of the log.
- */
-export function readDiskLog(disk: FaultDisk, directory: string, side: Side): DiskEntry[] {
-  return segmentNames(disk, directory, side).flatMap((name) =>
-    parseSegment(disk.medium.bytes(`${directory}/${name}`, side)),
-  );
-}
-
 export function segmentNames(disk: FaultDisk, directory: string, side: Side): string[] {
   return disk.medium.names(directory, side).filter((name) => name.endsWith(".log"));
 }
@@ -94,6 +84,10 @@ export function lastFenceAt(bytes: Uint8Array): number {
   return fenceAt;
 }
 
+/**
+ * The entries of a segment up to the first frame with a wrong checksum. Parsed from `docs/format.md`,
+ * without the code of the log.
+ */
 function parseSegment(bytes: Uint8Array): DiskEntry[] {
   const entries: DiskEntry[] = [];
   forEachFrame(bytes, (view, at, end) => {

@@ -33,7 +33,6 @@ export * from "./produce-groups-codec.ts";
 export * from "./json.ts";
 export * from "./methods.ts";
 export * from "./produce-codec.ts";
-export type { ServedRecord } from "./record-codec.ts";
 export {
   readHeaderKey,
   readRecord,

@@ -15,7 +15,7 @@
  * Not in this folder: which call needs which permission (one table in `service`), revocation lists
  * (issue short-lived certificates, and remove the name from the policy), and tokens.
  */
-export { Authorizer, type AuthorizerOptions, type AuthorizedCaller } from "./authorizer.ts";
+export { Authorizer } from "./authorizer.ts";
 export {
   createAuthority,
   issueCertificate,
@@ -23,18 +23,17 @@ export {
   type IssueOptions,
   type KeyPairPem,
 } from "./issue-certificate.ts";
-export { ExpiryWatch, type ExpiryOptions } from "./expiry.ts";
+export { ExpiryWatch } from "./expiry.ts";
 export {
   ANY_PEER,
   identityOf,
   isClientName,
   isClusterName,
-  type Identity,
   type IdentityRules,
 } from "./identity.ts";
 export { readAuthorities, readPair, type PemSource } from "./pem.ts";
-export { DEFAULT_MODEL, parsePolicy, type Action, type Policy } from "./policy/policy.ts";
-export { Reloaded, type ReloadedOptions } from "./reloaded.ts";
-export { Passwords, type SaslExchange, type SaslStep } from "./sasl.ts";
-export { openTlsFiles, type TlsMaterial, type TlsPaths } from "./tls.ts";
+export { DEFAULT_MODEL, parsePolicy, type Policy } from "./policy/policy.ts";
+export { Reloaded } from "./reloaded.ts";
+export { Passwords } from "./sasl.ts";
+export { openTlsFiles, type TlsMaterial } from "./tls.ts";
 export { userLine, Users } from "./users.ts";

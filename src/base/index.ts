@@ -34,19 +34,14 @@ export {
 export {
   type DecodedRecord,
   decodeBatch,
-  type ReadBatchOptions,
   RecordCursor,
   unsupportedCompression,
 } from "./records/batch-read.ts";
 export { correctNewestTime, lacksNewestTime, stampAppendTime } from "./records/batch-time.ts";
 export {
   BatchBuilder,
-  type BatchBuilderOptions,
   checkRecord,
   encodeBatch,
-  type EncodeBatchOptions,
-  type FinishOptions,
-  isBytes,
   recordBytes,
   recordSize,
   replaceRecords,
@@ -67,7 +62,6 @@ export {
   emptyBatch,
   formerBatchBytes,
   hasErasedRecords,
-  type Inflate,
   type InflateInPieces,
   type InflateInPiecesOptions,
   isCompressed,

@@ -9,7 +9,6 @@ export { encodeLz4 } from "./lz4-encoder.ts";
 export {
   cursorIn,
   inflateBatch,
-  type InflatedBatch,
   inflateSmallBatch,
   isUnreadable,
   openBatch,

@@ -13,12 +13,6 @@ export type { Codec } from "./options.ts";
 export { matchesExpression } from "./expression.ts";
 export { Gossip, type GossipStatus } from "./gossip.ts";
 export type * from "./message.ts";
-export {
-  type Clocks,
-  type GossipOptions,
-  type JoinOptions,
-  type QueryOptions,
-  VERSIONS,
-} from "./options.ts";
-export { type Profile, type ProfileName, PROFILES } from "./profile.ts";
+export { type Clocks, type GossipOptions, type QueryOptions, VERSIONS } from "./options.ts";
+export { type Profile, PROFILES } from "./profile.ts";
 export type * from "./ready.ts";

@@ -62,15 +62,11 @@
  * are deleted.
  */
 export type * from "./action.ts";
-export type { GroupHost } from "./context.ts";
-export { GroupCore } from "./core.ts";
 export type { GroupDescription } from "./description.ts";
 export { GROUP_ERROR } from "./error-codes.ts";
 export type * from "./event.ts";
-export { Groups, type GroupsAction, type GroupsOptions, type ListedGroup } from "./groups.ts";
-export type { GroupUse } from "./owner.ts";
-export type { GroupsUsage } from "./quota.ts";
+export { Groups, type GroupsAction, type ListedGroup } from "./groups.ts";
 export { refusalOf } from "./replies.ts";
 export type * from "./stored.ts";
 export { CONSUMER, topicsOf } from "./subscription.ts";
-export { type AppliedEntry, GroupTable, type PartitionOffset } from "./table.ts";
+export { type AppliedEntry, GroupTable } from "./table.ts";

@@ -24,9 +24,8 @@
  * Encoding and sockets belong to `transport/`. Reactions to events belong to their subscribers.
  */
 export { Deferred } from "./deferred.ts";
-export { type AnswerTo, KeyQueries, type KeyReport } from "./queries.ts";
-export { Membership, type MembershipOptions, type QueryAnswer } from "./membership.ts";
+export { Membership, type MembershipOptions } from "./membership.ts";
 export type { MembershipEvent } from "./membership-event.ts";
-export type { Addresses, GossipKeys, GossipWire } from "./ports.ts";
+export type { GossipKeys, GossipWire } from "./ports.ts";
 export { candidates, nextStep, type ReconcileStep, replicaOf } from "./reconcile.ts";
-export { fileSnapshot, readSnapshot, type Snapshot, type SnapshotStore } from "./snapshot.ts";
+export { fileSnapshot, readSnapshot, type SnapshotStore } from "./snapshot.ts";

@@ -16,11 +16,6 @@
  * The core does not interpret records. It reads only the payloads of configuration changes.
  */
 export {
-  changeConfiguration,
-  type ConfigurationRefusal,
-  type ConfigurationResult,
-} from "./members/configuration.ts";
-export {
   decodeConfigurationEntry,
   encodeConfigurationEntry,
   resultOf,

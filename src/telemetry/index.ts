@@ -23,7 +23,6 @@
  * Not supported by design: pushing metrics (Prometheus pulls them) and rotating log files (the
  * reader of stderr does that). The agent decides what `ready` means.
  */
-export type { AccessLog } from "./calls.ts";
-export { DEFINITIONS, type Definition, type MetricKind } from "./catalogue.ts";
+export { DEFINITIONS } from "./catalogue.ts";
 export type { LineSink } from "./line-writer.ts";
 export { startTelemetry, type Telemetry, type TelemetryOptions } from "./telemetry.ts";
