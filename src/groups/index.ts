@@ -17,7 +17,7 @@
  * - `owner` says which subject a group belongs to, and `quota` how much the groups of a subject may grow.
  * - `Groups` owns the cores of a server. Drivers use only this class.
  * - `GroupTable` is what is stored of the groups: the result of the last rebalance, and committed
- *   offsets. The driver stores its entries, and a new leader reads them (`src/kafka/group-log.ts`).
+ *   offsets. The driver stores its entries, and a new leader reads them (`src/coordinator/group-log.ts`).
  *
  * ## What the driver does
  *

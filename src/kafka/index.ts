@@ -5,18 +5,8 @@
  * the leader of all partitions, so clients send to it everything about records; each server answers
  * which one it is.
  *
- * - `wire` reads and writes the primitives of the protocol. `fields` and `codec` describe messages as
- *   tables, and `messages` has one file of tables for each family of requests.
- * - `frames` and `connection` split a connection into requests, and answer them in their order.
- * - `login` has the client of a connection, and its authentication by SASL.
- * - `requests` has one file of handlers for each family.
- * - `coordinator` connects `src/groups`, which decides about consumer groups, with the clock and with
- *   `group-log`, which stores them in the internal topic `__proglog_groups`.
- * - `group-admin` answers the commands of operators about the groups, and `group-admin-metrics` reports
- *   their lag.
- * - `login` and `producer-order` belong to one connection: who the client is, and which batches it must
- *   send again first.
- * - `brokers` presents the servers of the cluster as brokers, and `errors` has the error codes.
+ * Messages are described as tables, from which their codecs follow. Each family of requests has a file
+ * of tables in `messages`, and a file of handlers in `requests`.
  *
  * Invariants:
  *
@@ -25,8 +15,8 @@
  *   the protocol has no other answer, and others are not affected.
  * - A batch is acknowledged when it is committed, whatever `acks` says.
  *
- * Not in this folder: the port itself (`transport`), permissions (`server`), passwords (`auth`), and Kafka's rule for
- * producers (`AppendOptions.adoptsProducer`).
+ * Not in this folder: the port itself (`transport`), permissions (`service`), passwords (`auth`), consumer
+ * groups (`coordinator`), and Kafka's rule for producers (`AppendOptions.adoptsProducer`).
  */
 import type { Socket } from "node:net";
 import * as limits from "./limits.ts";
