@@ -33,7 +33,7 @@ export const SERVER_BUGS: readonly Mistake[] = [
   {
     name: "404-from-a-stale-follower",
     file: "src/service/consume.ts",
-    find: "  if (offset >= log.highWatermark) await log.readBarrier(signal());\n",
+    find: "  if (offset >= log.highWatermark) await tails.all.topics.readBarrier(signal());\n",
     replace: "",
     why: "a lagging server reports that a record does not exist",
   },

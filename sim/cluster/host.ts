@@ -1,10 +1,11 @@
 import { Cluster } from "../../src/agent/cluster/cluster.ts";
 import { openClusterLog } from "../../src/agent/cluster/forwarding.ts";
+import { AgentCommitLog } from "../../src/agent/commit-log.ts";
 import { openDataLog } from "../../src/agent/data-log.ts";
 import type { DataLog } from "../../src/agent/data-log.ts";
 import type { AgentPorts, MembersSeen } from "../../src/agent/ports.ts";
 import { ProglogError, silentObserver } from "../../src/base/index.ts";
-import type { ClusterLog, Replica } from "../../src/replica/index.ts";
+import type { Replica } from "../../src/replica/index.ts";
 import { Tails } from "../../src/service/tails/tails.ts";
 import type { Site } from "../harness/index.ts";
 import { DiskMachine } from "../replica/machine.ts";
@@ -17,7 +18,7 @@ const PORT = 8400;
 
 /** The interfaces of a server for clients and operators. */
 export interface Services {
-  readonly log: ClusterLog;
+  readonly log: AgentCommitLog;
   readonly tails: Tails;
   readonly cluster: Cluster;
 }
@@ -61,7 +62,7 @@ export class Host extends DiskMachine {
     return this.data?.log;
   }
 
-  override get served(): ClusterLog | undefined {
+  override get served(): AgentCommitLog | undefined {
     return this.services?.log;
   }
 
@@ -149,8 +150,16 @@ export class Host extends DiskMachine {
     });
     if (life !== this.process.life) return;
     const { replica, links, appendDrain } = cluster;
-    const log = openClusterLog({ replica, calls: links.calls, appendDrain }, silentObserver, ports);
-    this.services = { log, tails: new Tails(log, clock, schedule), cluster };
+    const topics = openClusterLog(
+      { replica, calls: links.calls, appendDrain },
+      silentObserver,
+      ports,
+    );
+    this.services = {
+      log: new AgentCommitLog(topics),
+      tails: new Tails(topics, clock, schedule),
+      cluster,
+    };
     this.accept = (socket) => links.protocol.accept(socket as never);
     cluster.begin(this.#site.gossip(this), `${this.name}:${PORT}`, Promise.resolve());
   }

@@ -1,4 +1,5 @@
 import { crc32 } from "node:zlib";
+import type { AgentCommitLog } from "../../src/agent/commit-log.ts";
 import {
   below,
   chance,
@@ -11,7 +12,6 @@ import {
 } from "../../src/base/index.ts";
 import { Log } from "../../src/log/index.ts";
 import {
-  type ClusterLog,
   type PeerMessage,
   ProducerTable,
   Replica,
@@ -40,7 +40,7 @@ export abstract class DiskMachine extends Machine {
 
   abstract get replica(): Replica | undefined;
   abstract get log(): Log | undefined;
-  abstract override get served(): Replica | ClusterLog | undefined;
+  abstract override get served(): Replica | AgentCommitLog | undefined;
 
   override get status(): ReplicaStatus | undefined {
     return this.replica?.status;

@@ -8,12 +8,13 @@ import type { Disk } from "../log/index.ts";
 import type { Membership } from "../membership/index.ts";
 import type { Replica, ReplicaTiming } from "../replica/index.ts";
 import { Tails } from "../service/index.ts";
-import type { ClusterCommitLog } from "../service/index.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { openClusterLog } from "./cluster/forwarding.ts";
 import { AgentGossip, hadOthers } from "./cluster/gossip.ts";
 import { Leaderless } from "./cluster/readiness.ts";
 import { seedRetention } from "./cluster/retention-seed.ts";
+import { AgentCommitLog } from "./commit-log.ts";
+import type { ClusterCommitLog } from "./commit-log.ts";
 import { completeConfig } from "./config/config.ts";
 import { warnOfFormerDataDir } from "./config/default-data-dir.ts";
 import { defaultNodeName } from "./config/settings.ts";
@@ -177,17 +178,16 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
 
   const { appendDrain } = cluster;
   const { calls } = cluster.links;
-  const commitLog = openClusterLog({ replica, calls, appendDrain }, observer, {
+  const topics = openClusterLog({ replica, calls, appendDrain }, observer, {
     trace: (call) => spans.begin(() => call.child("log.append")),
     resumeTrace: (traceparent) =>
       spans.begin(() => telemetry.resumeTrace(traceparent, "log.forwarded")),
   });
-  const tails = new Tails(commitLog);
+  const tails = new Tails(topics);
   const leaderless = new Leaderless(replica, tails);
   stops.started(() => leaderless.close());
   const groups = new GroupService({
-    log: commitLog,
-    name,
+    topics,
     control: cluster.control,
     onLeaderChange: (listener) => replica.onChange(listener),
     initialDelayMs: config.kafkaGroupDelay,
@@ -216,7 +216,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   telemetry.onCollect(() => {
     cluster.collect();
     const gauges = {
-      ...status.gauges(commitLog),
+      ...status.gauges(replica),
       followers: tails.count,
       connections: listeners.connections,
       appends_in_flight: appendDrain.inFlight,
@@ -265,7 +265,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const { membership, address: gossipAddress } = gossip;
   const healthAddress = health?.address;
   const forClients = { rpcAddress, httpAddress, externalAddress, kafkaAddress };
-  const inside = { commitLog, membership, replica };
+  const inside = { commitLog: new AgentCommitLog(topics), membership, replica };
   return {
     ...forClients,
     gossipAddress,

@@ -10,7 +10,7 @@ import { createHttpGateway } from "../http/index.ts";
 import type { HttpGateway, HttpGatewayOptions } from "../http/index.ts";
 import { kafkaProtocol, KafkaServer } from "../kafka/index.ts";
 import type { HostPort } from "../kafka/index.ts";
-import type { ClusterCommitLog, ClusterControl, ExternalPort, Tails } from "../service/index.ts";
+import type { ClusterControl, ExternalPort, Tails } from "../service/index.ts";
 import { http1Protocol, http2Protocol, Mux } from "../transport/index.ts";
 import type { Protocol } from "../transport/index.ts";
 import { explainTakenAddress } from "./config/settings.ts";
@@ -103,7 +103,7 @@ export class Listeners {
     this.#grpc = new GrpcServer({ tails, name, observer, calls, gate, control, external, http });
     this.#grpc.setServing(false);
     this.#kafka = new KafkaServer({
-      log: tails.log as ClusterCommitLog,
+      topics: tails.topics,
       name,
       addressOf: (each) => this.#kafkaOf(each, name, options.kafkaOf),
       control,

@@ -1,6 +1,6 @@
 import type { ProglogError } from "../base/index.ts";
 import type { ServerDescription } from "../replica/index.ts";
-import type { CommitLog } from "../service/index.ts";
+import type { Replica } from "../replica/index.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import type { DataLog } from "./data-log.ts";
 
@@ -90,27 +90,21 @@ export class Status {
   }
 
   /** The current values of the gauges. */
-  gauges(commitLog: CommitLog): Record<string, number> {
+  gauges(replica: Replica): Record<string, number> {
     const removed = this.#data?.log.reclaimStatus;
     return {
       ready: this.readiness.ready ? 1 : 0,
-      log_lowest_offset: commitLog.lowestOffset,
-      log_next_offset: commitLog.highWatermark,
+      log_lowest_offset: replica.lowestOffset,
+      log_next_offset: replica.highWatermark,
       log_size_bytes: this.#data?.log.sizeBytes ?? 0,
       log_segments: this.#data?.log.segmentCount ?? 0,
       log_reclaimable_bytes: removed?.reclaimableBytes ?? 0,
       log_pending_erasures: removed?.pendingErasures ?? 0,
       producers: this.#data?.producers.size ?? 0,
-      ...this.#leadership(commitLog),
+      term: replica.term,
+      leader: replica.isLeading ? 1 : 0,
       fsync_relaxed: this.#config.fsync === "relaxed" ? 1 : 0,
     };
-  }
-
-  #leadership(commitLog: CommitLog): Record<string, number> {
-    const { term, servers } = commitLog.servers();
-    const own = this.describe().id;
-    const leads = servers.some(({ id, isLeader }) => isLeader && id === own);
-    return { term, leader: leads ? 1 : 0 };
   }
 
   #become(reason: string | undefined): void {

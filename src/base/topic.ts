@@ -5,6 +5,17 @@ import { topicNameCharsMax, topicPartitionsMax } from "./limits.ts";
 /** The topic that every log has. Calls that name no topic mean it. */
 export const DEFAULT_TOPIC = "default";
 
+/** The id of `default`. The id of every other topic is the index of the entry that created it. */
+export const DEFAULT_TOPIC_ID = 0;
+
+/** The only partition of `default`. */
+export const DEFAULT_TARGET: TopicPartition = { topic: DEFAULT_TOPIC, partition: 0 };
+
+/** The epoch of a topic in answers: its id. `default` is never created again, so it has none. */
+export function topicEpochOf(topicId: number): number | undefined {
+  return topicId === DEFAULT_TOPIC_ID ? undefined : topicId;
+}
+
 /** The topic with the state of consumer groups. Only their coordinator changes it. */
 export const GROUPS_TOPIC = "__proglog_groups";
 
@@ -26,6 +37,15 @@ export interface TopicPartition {
   readonly topic: string;
   /** From 0. */
   readonly partition: number;
+}
+
+/** A committed topic; `default` is one of them. */
+export interface TopicState {
+  /** A later topic with the same name has a higher one. */
+  readonly id: number;
+  readonly name: string;
+  readonly settings: TopicSettings;
+  readonly partitionCount: number;
 }
 
 /** A topic as servers describe it. */
@@ -112,6 +132,16 @@ export function withoutHint({ code, message, details, notAppended }: ProglogErro
 
 function hintAt(similar: string): string {
   return `; did you mean "${similar}"?`;
+}
+
+/** `UNKNOWN_LOG` for a partition that does not exist. `topic` is the one with its name, if any. */
+export function missingPartition(
+  of: TopicPartition,
+  topic: TopicState | undefined,
+  names: Iterable<string>,
+): ProglogError {
+  if (topic === undefined) return unknownTopic(of.topic, names);
+  return unknownPartition(of, topic.partitionCount);
 }
 
 export function unknownPartition(

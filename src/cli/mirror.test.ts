@@ -53,11 +53,12 @@ test("mirror resumes at the right offset if a server is behind its leader", asyn
   ];
   for (const value of ["a", "b"]) await from.commitLog.append({ value: Buffer.from(value) }, {});
   assert.equal((await runCli(args)).code, 0);
-  for (const { commitLog } of [to, from]) {
+  for (const { replica } of [to, from]) {
+    const records = replica.partitions.default;
     // Like a follower that learns of the last record only by asking the leader.
-    Object.defineProperty(commitLog, "highWatermark", { value: 1, configurable: true });
-    commitLog.readBarrier = () => {
-      Reflect.deleteProperty(commitLog, "highWatermark");
+    Object.defineProperty(records, "highWatermark", { value: 1, configurable: true });
+    replica.readBarrier = () => {
+      Reflect.deleteProperty(records, "highWatermark");
       return Promise.resolve();
     };
     const { stdout, stderr } = await runCli(args);

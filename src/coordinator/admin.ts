@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_TOPIC, ProglogError, unknownPartition, unknownTopic } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import type { CommittedPartition, GroupDescription, ListedGroup } from "../groups/index.ts";
-import { firstAtTime } from "../service/index.ts";
-import type { CallAccess, ClusterCommitLog, CommitLog, GroupControl } from "../service/index.ts";
+import { findPartition, firstAtTime } from "../service/index.ts";
+import type { CallAccess, GroupControl, PartitionReader, Topics } from "../service/index.ts";
 import type { GroupAccess, LoadedGroups } from "./admin-access.ts";
 import {
   errorOf,
@@ -13,7 +13,6 @@ import {
 } from "./admin-errors.ts";
 import type { GroupClient } from "./coordinator.ts";
 import { byText, Firsts } from "./firsts.ts";
-import { DEFAULT_TOPIC_ID } from "./group-log.ts";
 import * as limits from "./limits.ts";
 import { positionOf, ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
@@ -33,12 +32,12 @@ const NO_GENERATION = -1;
 
 /** Answers the commands of operators about consumer groups, on the leader. */
 export class GroupAdmin implements GroupControl {
-  readonly #log: ClusterCommitLog;
+  readonly #topics: Topics;
   readonly #access: GroupAccess;
   readonly #decodeAssignment: DecodeAssignment;
 
-  constructor(log: ClusterCommitLog, access: GroupAccess, decodeAssignment: DecodeAssignment) {
-    this.#log = log;
+  constructor(topics: Topics, access: GroupAccess, decodeAssignment: DecodeAssignment) {
+    this.#topics = topics;
     this.#access = access;
     this.#decodeAssignment = decodeAssignment;
   }
@@ -48,7 +47,7 @@ export class GroupAdmin implements GroupControl {
     access?: CallAccess,
   ): Promise<Answered<"list">> {
     // A former leader does not have the latest commits.
-    await this.#log.readBarrier();
+    await this.#topics.readBarrier();
     return this.#access.use(async ({ coordinator, table }) => {
       const count = Math.min(limit || limits.groupsListedMax, limits.groupsListedMax);
       // One more shows whether there are more.
@@ -63,7 +62,7 @@ export class GroupAdmin implements GroupControl {
       }
       const found = first.take();
       const groups: Answered<"list">["groups"][number][] = [];
-      const progress = new ProgressReader(this.#log, table, this.#decodeAssignment);
+      const progress = new ProgressReader(this.#topics, table, this.#decodeAssignment);
       let bytes = 0;
       for (const { groupId: name, groupState: state } of found.slice(0, count)) {
         bytes += ELEMENT_BYTES + Buffer.byteLength(name);
@@ -98,7 +97,7 @@ export class GroupAdmin implements GroupControl {
       let count = 0;
       let lagRecords = 0;
       const isStable = group.groupState === "Stable";
-      await new ProgressReader(this.#log, table, this.#decodeAssignment).forEach(
+      await new ProgressReader(this.#topics, table, this.#decodeAssignment).forEach(
         name,
         (progress) => {
           count += 1;
@@ -133,10 +132,11 @@ export class GroupAdmin implements GroupControl {
     return this.#withGroup(group, access, async ({ coordinator, table }) => {
       const partitions: Reset[] = [];
       const offsets: CommittedPartition[] = [];
-      for (const [number, log] of partitionsOf(this.#log, topic, partition)) {
-        const offset = await offsetAt(log, to, { topic, partition: number });
+      for (const log of partitionsOf(this.#topics, topic, partition)) {
+        const { topicId, partition: number } = log;
+        const offset = await offsetAt(log, to);
         if (to instanceof Date && performance.now() > endMs) throw searchTooLong(topic, number);
-        const place = { topicId: log.topicEpoch ?? DEFAULT_TOPIC_ID, partition: number };
+        const place = { topicId, partition: number };
         const oldOffset = positionOf(table.offset(group, place));
         partitions.push({ partition: number, oldOffset, newOffset: offset });
         offsets.push({ ...place, offset, leaderEpoch: -1, metadata: "" });
@@ -164,12 +164,8 @@ export class GroupAdmin implements GroupControl {
     access: CallAccess | undefined,
   ): Promise<Answered<"reset">> {
     return this.#withGroup(group, access, async ({ coordinator, table }) => {
-      const partitions = partitionsOf(this.#log, topic, partition)
-        .map(([number, log]) => ({
-          topic,
-          topicId: log.topicEpoch ?? DEFAULT_TOPIC_ID,
-          partition: number,
-        }))
+      const partitions = partitionsOf(this.#topics, topic, partition)
+        .map((each) => ({ topic, topicId: each.topicId, partition: each.partition }))
         .filter((each) => table.offset(group, each) !== undefined);
       if (partitions.length === 0) throw withoutOffsets(group, topic);
       const request = { kind: "deleteOffsets", partitions } as const;
@@ -201,7 +197,7 @@ export class GroupAdmin implements GroupControl {
     access: CallAccess | undefined,
     work: (groups: LoadedGroups, group: GroupDescription) => Promise<Answer>,
   ): Promise<Answer> {
-    await this.#log.readBarrier();
+    await this.#topics.readBarrier();
     return this.#access.use(async (groups) => {
       const { coordinator, table } = groups;
       const refusal = await coordinator.refusalToRead(name, access);
@@ -236,43 +232,22 @@ function fitting<Element>(
   return end < 0 ? elements : elements.slice(0, end);
 }
 
-function partitionOf(
-  log: ClusterCommitLog,
-  topic: string,
-  partition: number,
-): CommitLog | undefined {
-  if (topic === DEFAULT_TOPIC) return partition === 0 ? log : undefined;
-  return log.partition({ topic, partition });
-}
-
-/** One partition of a topic, or all of them, with their numbers. Throws `UNKNOWN_LOG`. */
+/** One partition of a topic, or all of them. Throws `UNKNOWN_LOG`. */
 function partitionsOf(
-  log: ClusterCommitLog,
+  topics: Topics,
   topic: string,
   wanted: number | undefined,
-): [number, CommitLog][] {
-  const all: [number, CommitLog][] = [];
-  for (;;) {
-    const partition = partitionOf(log, topic, all.length);
-    if (partition === undefined) break;
-    all.push([all.length, partition]);
-  }
-  if (all.length === 0) throw unknownTopic(topic, namesOf(log));
-  if (wanted === undefined) return all;
-  const one = all[wanted];
-  if (one === undefined) throw unknownPartition({ topic, partition: wanted }, all.length);
-  return [one];
-}
-
-function* namesOf(log: ClusterCommitLog): Generator<string> {
-  for (const { name } of log.topics()) yield name;
+): PartitionReader[] {
+  const find = (partition: number): PartitionReader => findPartition(topics, { topic, partition });
+  if (wanted !== undefined) return [find(wanted)];
+  const length = topics.named(topic)?.partitionCount ?? 1;
+  return Array.from({ length }, (_, partition) => find(partition));
 }
 
 /** The offset of a position, as for a consumer that begins there. */
 async function offsetAt(
-  log: CommitLog,
+  log: PartitionReader,
   to: Exclude<Asked<"reset">["to"], "none">,
-  { topic, partition }: { readonly topic: string; readonly partition: number },
 ): Promise<number> {
   if (to === "start") return log.lowestOffset;
   if (to === "end") return log.highWatermark;
@@ -281,7 +256,7 @@ async function offsetAt(
     const end = log.highWatermark;
     return (await firstAtTime(log, to.getTime()))?.offset ?? end;
   }
-  const { lowestOffset: lowest, highWatermark: next } = log;
+  const { topic, partition, lowestOffset: lowest, highWatermark: next } = log;
   if (to >= lowest && to <= next) return to;
   throw new ProglogError(
     "OFFSET_OUT_OF_RANGE",

@@ -1,4 +1,4 @@
-import { DEFAULT_TOPIC, GROUPS_TOPIC, ProglogError, TableUsage } from "../base/index.ts";
+import { GROUPS_TOPIC, ProglogError, TableUsage } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { CONSUMER, GROUP_ERROR, Groups, refusalOf, topicsOf } from "../groups/index.ts";
 import type {
@@ -10,19 +10,12 @@ import type {
   JoinReply,
   ListedGroup,
 } from "../groups/index.ts";
-import type {
-  CallAccess,
-  ClusterCommitLog,
-  ClusterControl,
-  GroupClaims,
-} from "../service/index.ts";
-import { DEFAULT_TOPIC_ID, GroupLog } from "./group-log.ts";
+import type { CallAccess, ClusterControl, GroupClaims, Topics } from "../service/index.ts";
+import { GroupLog } from "./group-log.ts";
 import * as limits from "./limits.ts";
 
 export interface CoordinatorOptions {
-  readonly log: ClusterCommitLog;
-  /** The name of this server. */
-  readonly name: string;
+  readonly topics: Topics;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   readonly control: ClusterControl;
@@ -171,11 +164,11 @@ export class Coordinator {
   }
 
   #namesOf(topicIds: readonly number[]): Iterable<string> {
-    const { log } = this.#options;
+    const { topics } = this.#options;
     const names = this.#names.get(topicIds) ?? {
       *[Symbol.iterator]() {
         for (const id of topicIds) {
-          const name = id === DEFAULT_TOPIC_ID ? DEFAULT_TOPIC : log.topicWithId(id)?.name;
+          const name = topics.withId(id)?.name;
           if (name !== undefined) yield name;
         }
       },
@@ -218,9 +211,9 @@ export class Coordinator {
 
   /** Begins or ends the coordination when the leader has changed. */
   #follow(): void {
-    const { log, name } = this.#options;
-    const { term, servers } = log.servers();
-    const isLeading = servers.some(({ id, isLeader }) => isLeader && id === name);
+    const { topics } = this.#options;
+    const { isLeading } = topics;
+    const { term } = topics.servers();
     if (this.#term !== undefined && (!isLeading || this.#term.number !== term)) this.#depose();
     const mayBegin = !this.#isClosed && !this.#isPausing;
     if (this.#term === undefined && isLeading && mayBegin) void this.#begin(term);
@@ -231,13 +224,13 @@ export class Coordinator {
     const term = { number, over, isFull: false };
     this.#term = term;
     this.#groups.load();
-    const { log, control, observer } = this.#options;
+    const { topics, control, observer } = this.#options;
     try {
       const deleteBefore = (offset: number): Promise<unknown> => {
         const request = { log: GROUPS_TOPIC, offset };
         return control.ask("DeleteBefore", request);
       };
-      const opened = await GroupLog.open({ log, deleteBefore, observer }, over.signal);
+      const opened = await GroupLog.open({ topics, deleteBefore, observer }, over.signal);
       if (this.#term !== term) return;
       this.#log = opened;
       this.#groups.elected(opened.table, this.#nowMs);

@@ -4,6 +4,7 @@ import { GROUPS_TOPIC } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { ClusterClient } from "../client/index.ts";
 import { encodeOffsetsEntry } from "../groups/entry-codec.ts";
+import { ClusterLog } from "../replica/index.ts";
 import { startTestServer } from "../testing/index.ts";
 import type { TestServer } from "../testing/index.ts";
 import { GroupLog } from "./group-log.ts";
@@ -16,10 +17,11 @@ const TO = { topic: GROUPS_TOPIC, partition: 0, create: true };
 const start = (): Promise<TestServer> => startTestServer({ settings: { kafkaPort: 0 } });
 
 function openLog(server: TestServer, events: string[] = []): Promise<GroupLog> {
-  const { commitLog: log } = server.agent;
+  const gate = { enter: () => undefined, leave: () => undefined };
+  const topics = new ClusterLog(server.agent.replica, { gate, ask: () => assert.fail() });
   const observer = { log: (_level: string, event: string) => events.push(event) };
   const deleteBefore = (): Promise<void> => Promise.resolve();
-  const options = { log, deleteBefore, observer: observer as unknown as Observer };
+  const options = { topics, deleteBefore, observer: observer as unknown as Observer };
   return GroupLog.open(options, AbortSignal.timeout(30_000));
 }
 

@@ -9,15 +9,13 @@ import {
 import type { AppendAnswer, AppendStream, AppendTarget, Observer } from "../base/index.ts";
 import { GroupTable } from "../groups/index.ts";
 import type { AppliedEntry } from "../groups/index.ts";
-import type { ClusterCommitLog } from "../service/index.ts";
+import type { Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
-/** Topics have the index of the entry that created them. */
-export const DEFAULT_TOPIC_ID = 0;
 const TO: AppendTarget = { topic: GROUPS_TOPIC, partition: 0, create: true };
 
 interface GroupLogOptions {
-  readonly log: ClusterCommitLog;
+  readonly topics: Topics;
   /** Deletes the records of `GROUPS_TOPIC` below an offset. */
   readonly deleteBefore: (offset: number) => Promise<unknown>;
   readonly observer: Observer;
@@ -68,7 +66,7 @@ export class GroupLog {
   /** Reads everything that earlier coordinators have committed. */
   static async open(options: GroupLogOptions, signal: AbortSignal): Promise<GroupLog> {
     const groups = new GroupLog(options, signal);
-    const { entries, table, next } = await readStored(options.log, signal);
+    const { entries, table, next } = await readStored(options.topics, signal);
     for (const step of groups.table.restoreInSteps(table ?? new Uint8Array())) await nextTurn(step);
     for (const [at, entry] of entries.entries()) {
       if (at % limits.groupElementsPerTurn === 0) await nextTurn();
@@ -146,7 +144,7 @@ export class GroupLog {
     this.#inFlight += 1;
     const stream = this.#stream;
     try {
-      return await this.#options.log.append({ key, value }, { to: TO, expectedOffset, stream });
+      return await this.#options.topics.append({ key, value }, { to: TO, expectedOffset, stream });
     } catch (caught) {
       const error = ProglogError.from(caught);
       if (error.notAppended) this.#next = Math.min(this.#next, expectedOffset);
@@ -158,13 +156,13 @@ export class GroupLog {
   }
 
   #exists(topicId: number): boolean {
-    return topicId === DEFAULT_TOPIC_ID || this.#options.log.topicWithId(topicId) !== undefined;
+    return this.#options.topics.withId(topicId) !== undefined;
   }
 }
 
-async function readStored(log: ClusterCommitLog, signal: AbortSignal): Promise<Stored> {
-  await log.readBarrier(signal);
-  const partition = log.partition(TO);
+async function readStored(topics: Topics, signal: AbortSignal): Promise<Stored> {
+  await topics.readBarrier(signal);
+  const partition = topics.partition(TO);
   if (partition === undefined) return { entries: [], table: undefined, next: 0 };
   let entries: PlacedEntry[] = [];
   let table: Uint8Array | undefined;

@@ -21,14 +21,14 @@ export class GroupService {
 
   constructor(options: GroupServiceOptions) {
     this.#options = options;
-    const { log, observer, decodeAssignment } = options;
+    const { topics, observer, decodeAssignment } = options;
     const access = new GroupAccess({
       running: () => this.#coordinator,
       open: () => new Coordinator(options),
     });
-    this.admin = new GroupAdmin(log, access, decodeAssignment);
+    this.admin = new GroupAdmin(topics, access, decodeAssignment);
     const table = () => this.#coordinator?.table;
-    this.#lag = new GroupLagMetrics({ log, observer, decodeAssignment, table });
+    this.#lag = new GroupLagMetrics({ topics, observer, decodeAssignment, table });
   }
 
   /** Coordinates from now on whenever this server leads. Call it only if members can reach this server. */

@@ -14,5 +14,4 @@
  * This folder knows no wire protocol: `kafka` decodes the requests and the assignments.
  */
 export type { Coordinator, GroupClient } from "./coordinator.ts";
-export { DEFAULT_TOPIC_ID } from "./group-log.ts";
 export { GroupService } from "./group-service.ts";

@@ -6,25 +6,18 @@ import type { Labels } from "../base/index.ts";
 import { encodeOffsetsEntry } from "../groups/entry-codec.ts";
 import { GroupTable } from "../groups/index.ts";
 import { decodeAssignment } from "../kafka/index.ts";
-import type { ClusterCommitLog } from "../service/index.ts";
+import type { Topics } from "../service/index.ts";
 import { GroupLagMetrics } from "./lag-metrics.ts";
 import * as limits from "./limits.ts";
 
 const END = 1_000;
 const TOPIC_ID = 7;
 
-/** A log whose topic `orders` has any number of partitions, which all end at 1,000. */
-const log = {
-  lowestOffset: 0,
-  highWatermark: END,
-  topicWithId: (id: number) =>
-    id === TOPIC_ID
-      ? {
-          name: "orders",
-          partitions: new Proxy([], { get: () => ({ lowestOffset: 0, nextOffset: END }) }),
-        }
-      : undefined,
-} as unknown as ClusterCommitLog;
+/** `default` and `orders` have any number of partitions, which all end at 1,000. */
+const topics = {
+  withId: (id: number) => ({ 0: { name: "default" }, [TOPIC_ID]: { name: "orders" } })[id],
+  partition: ({ topic }: { topic: string }) => ({ topic, lowestOffset: 0, highWatermark: END }),
+} as unknown as Topics;
 
 function commit(
   table: GroupTable,
@@ -54,7 +47,7 @@ function metricsOf(state: { table: GroupTable | undefined }) {
   const observer = { ...silentObserver, gauge };
   return {
     shown,
-    metrics: new GroupLagMetrics({ decodeAssignment, log, observer, table: () => state.table }),
+    metrics: new GroupLagMetrics({ decodeAssignment, topics, observer, table: () => state.table }),
   };
 }
 

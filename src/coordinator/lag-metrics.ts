@@ -1,14 +1,14 @@
 import { textPrefix } from "../base/index.ts";
 import type { Labels, Observer } from "../base/index.ts";
 import type { GroupTable } from "../groups/index.ts";
-import type { ClusterCommitLog } from "../service/index.ts";
+import type { Topics } from "../service/index.ts";
 import { byText, Firsts } from "./firsts.ts";
 import * as limits from "./limits.ts";
 import { ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
 
 export interface GroupLagOptions {
-  readonly log: ClusterCommitLog;
+  readonly topics: Topics;
   /** The committed offsets; undefined while another server coordinates the groups. */
   readonly table: () => GroupTable | undefined;
   readonly decodeAssignment: DecodeAssignment;
@@ -51,8 +51,8 @@ export class GroupLagMetrics {
 
   async #largest(table: GroupTable): Promise<readonly Lag[]> {
     const largest = new Firsts<Lag>(limits.groupLagSeriesMax, byLag);
-    const { log, decodeAssignment } = this.#options;
-    const progress = new ProgressReader(log, table, decodeAssignment);
+    const { topics, decodeAssignment } = this.#options;
+    const progress = new ProgressReader(topics, table, decodeAssignment);
     for (const groupId of table.groupIds) {
       const group = textPrefix(groupId, limits.groupLabelCharsMax);
       const sums = new Map<string, number>();

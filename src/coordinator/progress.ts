@@ -1,11 +1,9 @@
 /** The partitions of consumer groups: how far behind the group is, and which member has them. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_TOPIC } from "../base/index.ts";
 import type { TopicPartition } from "../base/index.ts";
 import { CONSUMER } from "../groups/index.ts";
 import type { GroupPartition, GroupTable } from "../groups/index.ts";
-import type { ClusterCommitLog } from "../service/index.ts";
-import { DEFAULT_TOPIC_ID } from "./group-log.ts";
+import type { Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
 /** The partitions in the assignment of a member; of a malformed one, those before the fault. */
@@ -21,11 +19,6 @@ export interface Progress extends TopicPartition {
   readonly member: string | null;
 }
 
-interface TopicOffsets {
-  readonly name: string;
-  readonly partitions: readonly { readonly lowestOffset: number; readonly nextOffset: number }[];
-}
-
 /** The position in a committed offset. Clients commit negative ones to start again by their own rule. */
 export function positionOf(stored: { readonly offset: number } | undefined): number | null {
   return stored === undefined || stored.offset < 0 ? null : stored.offset;
@@ -33,13 +26,13 @@ export function positionOf(stored: { readonly offset: number } | undefined): num
 
 /** Computes the progress of groups from memory. It lets others run, because there may be 100,000 partitions. */
 export class ProgressReader {
-  readonly #log: ClusterCommitLog;
+  readonly #topics: Topics;
   readonly #table: GroupTable;
   readonly #decodeAssignment: DecodeAssignment;
   #steps = 0;
 
-  constructor(log: ClusterCommitLog, table: GroupTable, decodeAssignment: DecodeAssignment) {
-    this.#log = log;
+  constructor(topics: Topics, table: GroupTable, decodeAssignment: DecodeAssignment) {
+    this.#topics = topics;
     this.#table = table;
     this.#decodeAssignment = decodeAssignment;
   }
@@ -61,7 +54,7 @@ export class ProgressReader {
     for (const { id, assignment } of members ?? []) {
       for (const { topic, partition } of this.#decodeAssignment(assignment)) {
         if (this.#isTurnOver()) await nextTurn();
-        const topicId = this.#idOf(topic);
+        const topicId = this.#topics.named(topic)?.id;
         if (topicId !== undefined) visitOnce({ topicId, partition }, id);
       }
     }
@@ -75,26 +68,16 @@ export class ProgressReader {
     return ++this.#steps % limits.groupElementsPerTurn === 0;
   }
 
-  #idOf(topic: string): number | undefined {
-    if (topic === DEFAULT_TOPIC) return DEFAULT_TOPIC_ID;
-    return this.#log.partition({ topic, partition: 0 })?.topicEpoch;
-  }
-
   /** Undefined if there is no such partition. */
   #progressOf(groupId: string, place: GroupPartition, member: string | null): Progress | undefined {
     const { topicId, partition } = place;
-    const topic = topicId === DEFAULT_TOPIC_ID ? this.#default : this.#log.topicWithId(topicId);
-    const offsets = topic?.partitions[partition];
-    if (topic === undefined || offsets === undefined) return undefined;
-    const { lowestOffset, nextOffset: end } = offsets;
+    const topic = this.#topics.withId(topicId)?.name;
+    const log = topic === undefined ? undefined : this.#topics.partition({ topic, partition });
+    if (log === undefined) return undefined;
+    const { lowestOffset, highWatermark: end } = log;
     const committed = positionOf(this.#table.offset(groupId, place));
     // A client can commit an offset that does not exist yet.
     const lagRecords = Math.max(0, end - Math.max(lowestOffset, committed ?? 0));
-    return { topic: topic.name, partition, committed, end, lagRecords, member };
-  }
-
-  get #default(): TopicOffsets {
-    const { lowestOffset, highWatermark: nextOffset } = this.#log;
-    return { name: DEFAULT_TOPIC, partitions: [{ lowestOffset, nextOffset }] };
+    return { topic: log.topic, partition, committed, end, lagRecords, member };
   }
 }

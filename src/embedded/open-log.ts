@@ -1,4 +1,5 @@
 import {
+  DEFAULT_TARGET,
   DEFAULT_TOPIC,
   ENTRY_TYPE,
   membersOf,
@@ -9,9 +10,9 @@ import {
   unknownPartition,
 } from "../base/index.ts";
 import type { RecordInput } from "../base/index.ts";
-import { Log, openDataDirectory } from "../log/index.ts";
+import { Log, openDataDirectory, Partitions } from "../log/index.ts";
 import type { DataDirectory, LogOptions, SideState } from "../log/index.ts";
-import { defaultRecords, EmbeddedRecords } from "./records.ts";
+import { EmbeddedRecords } from "./records.ts";
 import { EmbeddedRetention } from "./retention.ts";
 import { EmbeddedTopics } from "./topics.ts";
 import type { CreateTopicOptions } from "./topics.ts";
@@ -123,13 +124,14 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
 
   constructor(data: DataDirectory, log: Log, options: OpenLogOptions) {
     const writer = new EmbeddedWriter(log, options.clock ?? systemClock);
-    super(writer, () => defaultRecords(log));
+    const partitions = new Partitions(log);
+    super(writer, () => partitions.default);
     this.#data = data;
     this.#log = log;
     this.#writer = writer;
     const { retentionBytes = 0, retentionMs = 0 } = options;
     this.#retention = new EmbeddedRetention(writer, { retentionBytes, retentionMs });
-    this.#topics = new EmbeddedTopics(writer, this.#retention);
+    this.#topics = new EmbeddedTopics(writer, this.#retention, partitions);
     this.#retention.schedule();
   }
 
@@ -203,7 +205,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
   }
 
   erase(from: number, to?: number): Promise<void> {
-    return this.#topics.erase({ topic: DEFAULT_TOPIC, partition: 0 }, from, to);
+    return this.#topics.erase(DEFAULT_TARGET, from, to);
   }
 
   /**

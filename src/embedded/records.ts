@@ -8,7 +8,7 @@ import {
 } from "../base/index.ts";
 import type { DecodedRecord, RecordInput } from "../base/index.ts";
 import { cursorIn, openBatch } from "../compression/index.ts";
-import type { Log, PartitionReads, ReadBatchesOptions } from "../log/index.ts";
+import type { PartitionReads, ReadBatchesOptions } from "../log/index.ts";
 import * as limits from "./limits.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
@@ -24,21 +24,6 @@ export interface BatchesOptions {
 export interface DurableRecords extends PartitionReads {
   /** The offset after the last one. */
   readonly highWatermark: number;
-}
-
-/** The durable records of `default`. */
-export function defaultRecords(log: Log): DurableRecords {
-  return {
-    get lowestOffset() {
-      return log.lowestOffset;
-    },
-    get highWatermark() {
-      return log.syncedOffset;
-    },
-    readCached: (offset, options) => log.readCached(offset, options),
-    readBatches: (offset, options) => log.readBatches(offset, options),
-    offsetAtTime: (timestampMs) => log.offsetAtTime(timestampMs),
-  };
 }
 
 /** The records of a topic, or of `default`, in a log opened by `openLog`. */

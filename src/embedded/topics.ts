@@ -1,6 +1,7 @@
 import {
+  assert,
   checkTopicName,
-  DEFAULT_TOPIC,
+  DEFAULT_TOPIC_ID,
   ENTRY_TYPE,
   hasAppendTimes,
   offsetOutOfRange,
@@ -10,17 +11,15 @@ import {
   stampBatch,
   TOPICS_LEVEL,
   unknownOptions,
-  unknownPartition,
-  unknownTopic,
 } from "../base/index.ts";
 import type { RecordInput, TopicPartition, TopicSettings } from "../base/index.ts";
 import {
   checkErasure,
-  DEFAULT_PARTITION,
-  DEFAULT_TOPIC_ID,
   encodeParts,
   encodeRemovals,
   encodeTopicChange,
+  findPartition,
+  Partitions,
   planChange,
   REMOVALS_MAX,
   topicsIn,
@@ -28,7 +27,7 @@ import {
   tryErasure,
 } from "../log/index.ts";
 import type { Log, Partition, Removal, TopicChange } from "../log/index.ts";
-import { defaultRecords, EmbeddedRecords } from "./records.ts";
+import { EmbeddedRecords } from "./records.ts";
 import type { DurableRecords } from "./records.ts";
 import type { EmbeddedRetention } from "./retention.ts";
 import type { EmbeddedWriter } from "./writer.ts";
@@ -46,8 +45,10 @@ const CREATE_OPTIONS = { partitions: true, settings: true } as const;
 export class EmbeddedTopics {
   readonly #writer: EmbeddedWriter;
   readonly #retention: EmbeddedRetention;
+  readonly #partitions: Partitions;
 
-  constructor(writer: EmbeddedWriter, retention: EmbeddedRetention) {
+  constructor(writer: EmbeddedWriter, retention: EmbeddedRetention, partitions: Partitions) {
+    this.#partitions = partitions;
     this.#writer = writer;
     this.#retention = retention;
   }
@@ -56,7 +57,13 @@ export class EmbeddedTopics {
     return Array.from(this.#writer.log.committedTopics.table.all, ({ name }) => name);
   }
 
-  /** The records of a partition. A topic that does not exist has an empty partition 0. */
+  /** A topic that does not exist has an empty partition 0. Throws `UNKNOWN_LOG` for others. */
+  durable(of: TopicPartition): DurableRecords {
+    const { table } = this.#writer.log.committedTopics;
+    const isMissing = of.partition === 0 && table.named(of.topic) === undefined;
+    return isMissing ? NO_RECORDS : this.#partitions.find(of);
+  }
+
   records(of: TopicPartition): EmbeddedRecords {
     checkTopicName(of.topic);
     return new TopicRecords(this.#writer, this.#retention, this, of);
@@ -81,9 +88,8 @@ export class EmbeddedTopics {
   async erase(of: TopicPartition, from: number, to: number = from + 1): Promise<void> {
     const { log } = this.#writer;
     await this.#writer.inTurn(async () => {
-      const records = durableRecords(log, of);
-      const { topicId, partition } =
-        of.topic === DEFAULT_TOPIC ? DEFAULT_PARTITION : findPartition(log.topics, of);
+      const records = this.#partitions.find(of);
+      const { topicId, partition } = records;
       const erasure = { topicId, partition, from, to };
       checkErasure(records, erasure, log.topics.erasures);
       await tryErasure(records, erasure).catch((error: unknown) => {
@@ -100,7 +106,7 @@ export class EmbeddedTopics {
   /** The partition for an append, which creates a missing topic. */
   partitionFor({ topic: name, partition }: TopicPartition): Partition {
     if (partition === 0 && this.#table.named(name) === undefined) this.#putTopic(name);
-    return findPartition(this.#table, { topic: name, partition });
+    return rowOf(this.#table, { topic: name, partition });
   }
 
   /**
@@ -209,11 +215,7 @@ class TopicRecords extends EmbeddedRecords {
     topics: EmbeddedTopics,
     of: TopicPartition,
   ) {
-    super(writer, () => {
-      const { table } = writer.log.committedTopics;
-      const isMissing = of.partition === 0 && table.named(of.topic) === undefined;
-      return isMissing ? NO_RECORDS : durableRecords(writer.log, of);
-    });
+    super(writer, () => topics.durable(of));
     this.#writer = writer;
     this.#retention = retention;
     this.#topics = topics;
@@ -250,7 +252,7 @@ class TopicRecords extends EmbeddedRecords {
       }
       if (offset <= lowestOffset) return;
       const { log } = this.#writer;
-      const removal = await log.removalBefore(findPartition(log.topics, this.#of), offset);
+      const removal = await log.removalBefore(rowOf(log.topics, this.#of), offset);
       this.#writer.put(ENTRY_TYPE.removal, encodeRemovals([removal]));
       await this.#writer.sync();
       await this.#retention.freeSegments();
@@ -268,16 +270,12 @@ const NO_RECORDS: DurableRecords = {
 
 /** The durable records of a partition, also of `default`. Throws `UNKNOWN_LOG`. */
 export function durableRecords(log: Log, of: TopicPartition): DurableRecords {
-  if (of.topic !== DEFAULT_TOPIC)
-    return log.partition(findPartition(log.committedTopics.table, of));
-  if (of.partition !== 0) throw unknownPartition(of, 1);
-  return defaultRecords(log);
+  return new Partitions(log).find(of);
 }
 
-function findPartition(table: TopicTable, { topic: name, partition }: TopicPartition): Partition {
-  const topic = table.named(name);
-  if (topic === undefined) throw unknownTopic(name, table.names);
-  const found = topic.partitions[partition];
-  if (found !== undefined) return found;
-  throw unknownPartition({ topic: name, partition }, topic.partitions.length);
+/** Throws `UNKNOWN_LOG`. */
+function rowOf(table: TopicTable, of: TopicPartition): Partition {
+  const row = table.partition(findPartition(table, of));
+  assert(row !== undefined, "only the partition of default has no row");
+  return row;
 }

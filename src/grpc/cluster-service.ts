@@ -13,13 +13,11 @@ type Handlers = Readonly<Record<ControlMethodName, handleUnaryCall<Buffer, Buffe
 /** The methods of `cluster.v1.Cluster` over one cluster. */
 export class ClusterService {
   readonly #control: ClusterControl;
-  readonly #log: { readonly name: string };
   readonly #statusOf: StatusOf;
   #stopped: ProglogError | undefined;
 
-  constructor(control: ClusterControl, log: { readonly name: string }, observer: Observer) {
+  constructor(control: ClusterControl, observer: Observer) {
     this.#control = control;
-    this.#log = log;
     this.#statusOf = statusWith(observer);
   }
 
@@ -45,10 +43,10 @@ export class ClusterService {
       } else if (method.scope === "topic") {
         const topic = method.topicOf(request);
         access?.check(topic);
-        checkLogName(this.#log, request.log);
+        checkLogName(request.log);
         if (!method.allowsInternal) checkNotInternal(topic);
       } else {
-        checkLogName(this.#log, request.log);
+        checkLogName(request.log);
       }
       return method.encodeResponse(await this.#control.ask(name, request, access));
     });

@@ -9,6 +9,7 @@ import {
   tailsOf,
 } from "../service/index.ts";
 import type {
+  PartitionTails,
   ReadRequest,
   RecordFormat,
   TailFormat,
@@ -53,7 +54,7 @@ export function consumeStream(all: Tails, call: Call, options: StreamOptions): v
 }
 
 async function followLater(
-  found: Tails | Promise<Tails>,
+  found: PartitionTails | Promise<PartitionTails>,
   call: Call,
   format: TailFormat,
   decoded: ConsumeRequest,
@@ -87,7 +88,7 @@ class CallSink implements TailSink {
     this.#options = options;
   }
 
-  follow(tails: Tails, format: TailFormat, request: ReadRequest): void {
+  follow(tails: PartitionTails, format: TailFormat, request: ReadRequest): void {
     const { offset, maxRecords, maxBytes } = request;
     const stream = tails.follow(this, { format, offset, maxRecords, maxBytes });
     this.#stream = stream;

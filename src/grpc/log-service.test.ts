@@ -168,14 +168,13 @@ test("offsets, servers, producers", async () => {
   });
 });
 
-test("every method rejects another log and a malformed request", async () => {
+test("methods reject an unknown topic and a malformed request", async () => {
   await using server = await LogServer.start(new MemoryCommitLog());
   const client = server.client();
   const log = "other";
   const named: [api.LogMethodName, Buffer][] = [
     ["Produce", produceRequest("x", { log })],
     ["Consume", consumeRequest(0, { log })],
-    ["CreateProducer", api.encodeCreateProducerRequest({ name: "", log })],
     ["GetOffsets", api.encodeGetOffsetsRequest({ timestampMs: undefined, log })],
   ];
   for (const [method, request] of named) {
@@ -183,6 +182,10 @@ test("every method rejects another log and a malformed request", async () => {
     const malformed = client.unary(method, Buffer.from([0xff]));
     await assert.rejects(malformed, { code: "INVALID_ARGUMENT" }, method);
   }
+  // A producer belongs to no topic.
+  await client.unary("CreateProducer", api.encodeCreateProducerRequest({ name: "", log }));
+  const noProducer = client.unary("CreateProducer", Buffer.from([0xff]));
+  await assert.rejects(noProducer, { code: "INVALID_ARGUMENT" });
   for (const method of ["ConsumeStream", "ConsumeBatches"] as const) {
     const { error } = await collect(client.serverStream(method, consumeRequest(0, { log })));
     assert.equal(error?.code, "UNKNOWN_LOG");
@@ -228,7 +231,7 @@ test("a linearizable read uses the topic that exists after its read barrier", as
   await present.append({ value: bytes("present") });
   let known = deleted;
   const log = Object.assign(new MemoryCommitLog(), {
-    partition: () => known,
+    partition: () => known.reader,
     readBarrier: () => {
       known = present;
       return Promise.resolve();

@@ -19,8 +19,8 @@ import {
   encodeProduceAllResponse,
 } from "../api/index.ts";
 import type { LogMethodName } from "../api/index.ts";
-import { DEFAULT_TOPIC, ProglogError, readBatchHeader } from "../base/index.ts";
-import type { AppendTarget, Observer, ServersInfo, TargetedBatch } from "../base/index.ts";
+import { ProglogError, readBatchHeader, topicEpochOf } from "../base/index.ts";
+import type { Observer, ServersInfo, TargetedBatch } from "../base/index.ts";
 import { BATCHES, consume, listTopics, offsetsSince, tailsOf, targetOf } from "../service/index.ts";
 import type { TailFormat, Tails } from "../service/index.ts";
 import {
@@ -47,8 +47,6 @@ type Unary = handleUnaryCall<Buffer, Buffer>;
 type ServerStream = handleServerStreamingCall<Buffer, Buffer>;
 type Bidirectional = handleBidiStreamingCall<Buffer, Buffer>;
 
-const DEFAULT: AppendTarget = { topic: DEFAULT_TOPIC, partition: 0 };
-
 /** A handler of the right kind for each of `LOG_METHODS`. */
 export interface LogHandlers extends Record<LogMethodName, UntypedHandleCall> {
   Produce: Unary;
@@ -74,7 +72,7 @@ export interface LogServiceOptions {
   readonly serversAt: (call: UnaryCall) => ServersInfo;
 }
 
-/** The methods of `log.v1.Log` over one log. */
+/** The methods of `log.v1.Log` over the topics of one cluster. */
 export class LogService {
   readonly #tails: Tails;
   readonly #statusOf: StatusOf;
@@ -95,9 +93,9 @@ export class LogService {
 
   /** The implementation of `LOG_METHODS` for `server.addService`. */
   handlers(): LogHandlers {
-    const { log } = this.#tails;
-    const records = recordAppends(log);
-    const batches = batchAppends(log);
+    const { topics } = this.#tails;
+    const records = recordAppends(topics);
+    const batches = batchAppends(topics);
     const statusOf = this.#statusOf;
     return {
       Produce: unaryInSteps(
@@ -128,9 +126,9 @@ export class LogService {
       ProduceAll: unary(statusOf, (request, call) => this.#produceAll(request, call)),
       ListTopics: unary(statusOf, async (request, call) => {
         this.#checkOpen();
-        const { log } = this.#tails;
+        const { topics } = this.#tails;
         const asked = decodeListTopicsRequest(request);
-        return encodeListTopicsResponse(await listTopics(log, asked, openCallOf(call)?.access));
+        return encodeListTopicsResponse(await listTopics(topics, asked, openCallOf(call)?.access));
       }),
       CreateProducer: unary(statusOf, (request, call) => this.#createProducer(request, call)),
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
@@ -180,19 +178,17 @@ export class LogService {
   }
 
   async #produceAll(bytes: Buffer, call: UnaryCall): Promise<Buffer> {
-    const { log } = this.#tails;
+    const { topics } = this.#tails;
     this.#checkOpen();
-    if (log.appendAll === undefined)
-      throw new ProglogError("UNKNOWN_LOG", "this log has no topics");
     const access = openCallOf(call)?.access;
     const batches = decodeProduceAllRequest(bytes).map((request) => {
       const { batch, expectedOffset } = request;
-      return { to: targetOf(log, request, access) ?? DEFAULT, batch, expectedOffset };
+      return { to: targetOf(request, access), batch, expectedOffset };
     });
     const origin = new CallOrigin(call, this.#subjectAt);
     const signal = lazySignalOf(call)();
-    const appended = await log.appendAll(batches, { signal, span: spanOf(call), origin });
-    const { term } = log.servers();
+    const appended = await topics.appendAll(batches, { signal, span: spanOf(call), origin });
+    const { term } = topics.servers();
     const answers = appended.map(({ baseOffset, topicEpoch }, at) => {
       const { recordCount } = readBatchHeader((batches[at] as TargetedBatch).batch);
       return { baseOffset, recordCount, term, duplicate: false, topicEpoch };
@@ -202,19 +198,19 @@ export class LogService {
 
   /** The producer can write to all topics. */
   async #createProducer(bytes: Buffer, call: UnaryCall): Promise<Buffer> {
-    const { log } = this.#tails;
+    const { topics } = this.#tails;
     const signal = lazySignalOf(call);
     const origin = new CallOrigin(call, this.#subjectAt);
     this.#checkOpen();
     const request = decodeCreateProducerRequest(bytes);
-    targetOf(log, request, openCallOf(call)?.access);
+    targetOf(request, openCallOf(call)?.access);
     if (Buffer.byteLength(request.name) > limits.producerNameBytesMax) {
       throw new ProglogError(
         "INVALID_ARGUMENT",
         `the producer's name is too long: at most ${limits.producerNameBytesMax} bytes are allowed`,
       );
     }
-    const identity = await log.createProducer(request.name, signal(), origin);
+    const identity = await topics.createProducer(request.name, signal(), origin);
     return encodeCreateProducerResponse(identity);
   }
 
@@ -224,7 +220,7 @@ export class LogService {
     const request = decodeGetOffsetsRequest(bytes);
     const { log } = await tailsOf(this.#tails, request, openCallOf(call)?.access, signal);
     const { timestampMs, linearizable } = request;
-    const { topicEpoch } = log;
+    const topicEpoch = topicEpochOf(log.topicId);
     if (timestampMs !== undefined) {
       const offsets = await offsetsSince(log, timestampMs, signal());
       return encodeGetOffsetsResponse({ ...offsets, topicEpoch }, linearizable);

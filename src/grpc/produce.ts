@@ -7,7 +7,7 @@ import {
 import { BATCH_CODEC, batchCodec, claimedInflatedBytes, ProglogError } from "../base/index.ts";
 import type { AppendAnswer, AppendOptions, AppendStream } from "../base/index.ts";
 import { appendRecord, refusalOf, targetOf } from "../service/index.ts";
-import type { Access, CommitLog } from "../service/index.ts";
+import type { Access, Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
 /** A stream of appends, with the state of its reader. */
@@ -32,33 +32,33 @@ export interface AppendMethod {
   encode(answer: AppendAnswer): Buffer;
 }
 
-export function recordAppends(log: CommitLog): AppendMethod {
+export function recordAppends(topics: Topics): AppendMethod {
   return {
     propose: (request, { stream, span, origin, access }) => {
       // Without a copy of all fields, which takes as long as the rest of this file.
       const { decoded, to } = refusing(() => {
         const decoded = decodeProduceRequest(request);
-        return { decoded, to: targetOf(log, decoded, access) };
+        return { decoded, to: targetOf(decoded, access) };
       });
       const { record, expectedOffset, stamp } = decoded;
-      return appendRecord(log, record, { to, expectedOffset, stamp, stream, span, origin });
+      return appendRecord(topics, record, { to, expectedOffset, stamp, stream, span, origin });
     },
     encode: encodeProduceResponse,
   };
 }
 
-export function batchAppends(log: CommitLog): AppendMethod {
+export function batchAppends(topics: Topics): AppendMethod {
   return {
     propose: (request, { stream, span, origin, access }) => {
       const { decoded, to } = refusing(() => {
         const decoded = decodeProduceBatchRequest(request);
         checkBatchSize(decoded.batch);
-        return { decoded, to: targetOf(log, decoded, access) };
+        return { decoded, to: targetOf(decoded, access) };
       });
       const { batch, expectedOffset } = decoded;
       // This is a view of a buffer that grpc-js made for this message only, so the log may take
       // ownership.
-      const answer = log.appendBatch(batch, { to, expectedOffset, stream, span, origin });
+      const answer = topics.appendBatch(batch, { to, expectedOffset, stream, span, origin });
       if (stream === undefined || batchCodec(batch) !== BATCH_CODEC.gzip) return answer;
       return countingInflated(batch, stream, answer);
     },

@@ -67,7 +67,7 @@ export class GrpcServer implements AsyncDisposable {
       subjectAt: (call) => openCallOf(call)?.connection.caller?.subject ?? "",
       name,
       serversAt: (call) =>
-        serversFrom(localPortOf(call), options.tails.log.servers(), options.external),
+        serversFrom(localPortOf(call), options.tails.topics.servers(), options.external),
     });
     this.#server = new Server({
       "grpc.max_receive_message_length": limits.grpcMessageBytesMax,
@@ -87,7 +87,7 @@ export class GrpcServer implements AsyncDisposable {
     services.addService(LOG_METHODS, { ...this.#service.handlers() });
     if (options.control !== undefined) {
       const events = observer ?? silentObserver;
-      this.#cluster = new ClusterService(options.control, options.tails.log, events);
+      this.#cluster = new ClusterService(options.control, events);
       services.addService(CLUSTER_METHODS, { ...this.#cluster.handlers() });
     }
     this.#health.addToServer(services);

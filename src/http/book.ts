@@ -15,8 +15,9 @@ import {
   readHeaderKey,
 } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
+import { DEFAULT_TARGET } from "../base/index.ts";
 import type { RecordCursor, RecordHeader, RecordInput } from "../base/index.ts";
-import { readRecord } from "../service/index.ts";
+import { findPartition, readRecord } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
@@ -28,7 +29,7 @@ export async function produceOne(context: GatewayContext, exchange: Exchange): P
   const record = readBookRecord(parseJson(body, context.limits.jsonDepthMax));
   exchange.proposed = true;
   const { signal, origin, call } = exchange;
-  const { baseOffset } = await context.log.append(record, { signal, origin, span: call.span });
+  const { baseOffset } = await context.topics.append(record, { signal, origin, span: call.span });
   exchange.answer(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
 }
 
@@ -49,7 +50,7 @@ export async function consumeOne(context: GatewayContext, exchange: Exchange): P
   );
   const { span } = exchange.call;
   const json = await readRecord(
-    context.tails,
+    context.tails.of(findPartition(context.topics, DEFAULT_TARGET)),
     offset,
     () => exchange.signal,
     encodeBookRecord,

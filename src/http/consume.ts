@@ -1,7 +1,7 @@
 import { asWholeNumber, invalid } from "../api/index.ts";
 import { offsetOutOfRange } from "../base/index.ts";
 import { isBehind, offsetsSince } from "../service/index.ts";
-import type { CommitLog } from "../service/index.ts";
+import type { PartitionReader, PartitionTails } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
@@ -47,7 +47,7 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
     exchange.empty(204);
     return;
   }
-  const maxRecords = follow ? left : await countUntilEnd(log, offset, left, exchange);
+  const maxRecords = follow ? left : await countUntilEnd(tails, offset, left, exchange);
   if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
   if (exchange.response.destroyed) return;
   exchange.throwIfRevoked();
@@ -92,7 +92,7 @@ function readLastEventId(header: string | string[] | undefined): number | undefi
   return asWholeNumber(header, "Last-Event-ID", Number.MAX_SAFE_INTEGER - 1) + 1;
 }
 
-async function readStart(log: CommitLog, query: Query, exchange: Exchange): Promise<number> {
+async function readStart(log: PartitionReader, query: Query, exchange: Exchange): Promise<number> {
   const offset = query.get("offset");
   const from = query.get("from");
   if (offset !== undefined) {
@@ -112,12 +112,12 @@ async function readStart(log: CommitLog, query: Query, exchange: Exchange): Prom
  * the end.
  */
 async function countUntilEnd(
-  log: CommitLog,
+  { log, all }: PartitionTails,
   offset: number,
   limit: number,
   exchange: Exchange,
 ): Promise<number> {
-  if (offset >= log.highWatermark) await log.readBarrier(exchange.signal);
+  if (offset >= log.highWatermark) await all.topics.readBarrier(exchange.signal);
   if (offset > log.highWatermark) throw offsetOutOfRange(offset, log);
   return Math.min(limit || Infinity, Math.max(0, log.highWatermark - offset));
 }

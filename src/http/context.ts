@@ -1,5 +1,5 @@
 import type { Clock, ProglogError } from "../base/index.ts";
-import type { ClusterControl, CommitLog, ExternalPort, Tails } from "../service/index.ts";
+import type { ClusterControl, ExternalPort, Tails, Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
 /** Whether this server can take requests; the reason is for operators. */
@@ -12,7 +12,7 @@ export interface OpenStream {
 
 /** The dependencies of the gateway's handlers. */
 export interface GatewayContext {
-  readonly log: CommitLog;
+  readonly topics: Topics;
   readonly tails: Tails;
   readonly clock: Clock;
   readonly limits: HttpLimits;

@@ -91,7 +91,7 @@ class Gateway implements HttpGateway, ExchangeHost {
     this.#gate = options.gate;
     this.#originCheck = new OriginCheck({ allowedOrigins, allowedHosts });
     this.#context = {
-      log: tails.log,
+      topics: tails.topics,
       tails,
       clock: options.clock ?? systemClock,
       limits: this.limits,

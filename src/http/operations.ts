@@ -1,6 +1,6 @@
 /** Routes for operators and clients: the servers, the offsets, health and metrics. */
 import { asWholeNumber } from "../api/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { ProglogError, topicEpochOf } from "../base/index.ts";
 import { offsetsSince, serversFrom } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
@@ -11,10 +11,10 @@ import { tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
 const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 const NOT_CACHED = { "cache-control": "no-store" };
 
-export function getServers({ log, external }: GatewayContext, exchange: Exchange): void {
+export function getServers({ topics, external }: GatewayContext, exchange: Exchange): void {
   readQuery(exchange.search, []);
   const { localPort } = exchange.request.socket;
-  const { servers, clusterId, term } = serversFrom(localPort, log.servers(), external);
+  const { servers, clusterId, term } = serversFrom(localPort, topics.servers(), external);
   exchange.json(200, {
     servers: servers.map((server) => ({
       id: server.id,
@@ -34,7 +34,7 @@ export async function getOffsets(context: GatewayContext, exchange: Exchange): P
   const query = readQuery(exchange.search, ["timestamp_ms", ...TOPIC_PARAMETERS]);
   const { log } = await tailsIn(context, query, exchange);
   const timestamp = query.get("timestamp_ms");
-  const { topicEpoch } = log;
+  const topicEpoch = topicEpochOf(log.topicId);
   const epoch = topicEpoch === undefined ? {} : { topic_epoch: topicEpoch };
   if (timestamp === undefined) {
     exchange.json(200, { lowest: log.lowestOffset, next: log.highWatermark, ...epoch });

@@ -57,7 +57,7 @@ export async function produceRecords(context: GatewayContext, exchange: Exchange
   const isNdjson = NDJSON_TYPE.test(exchange.request.headers["content-type"] ?? "");
   const parameters = isNdjson ? NDJSON_PARAMETERS : [];
   const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
-  const to = targetIn(context, query);
+  const to = targetIn(query);
   const body = await exchange.readBody((start) =>
     hasOneRecord(start, isNdjson) ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
   );
@@ -95,10 +95,10 @@ function hasOneRecord(start: Buffer, isNdjson: boolean): boolean {
 }
 
 async function append(
-  { log, clock }: GatewayContext,
+  { topics, clock }: GatewayContext,
   exchange: Exchange,
   request: ProduceRequest,
-  to: AppendTarget | undefined,
+  to: AppendTarget,
 ): Promise<AppendAnswer> {
   const { count, expectedOffset, stamp } = request;
   const { signal, origin } = exchange;
@@ -106,7 +106,7 @@ async function append(
   if (count === 1) {
     const record = request.recordAt(0);
     exchange.proposed = true;
-    return appendRecord(log, record, { to, expectedOffset, stamp, signal, span, origin });
+    return appendRecord(topics, record, { to, expectedOffset, stamp, signal, span, origin });
   }
   const builder = new BatchBuilder();
   const nowMs = clock.now();
@@ -120,7 +120,7 @@ async function append(
   signal.throwIfAborted();
   const batch = builder.finish({ stamp });
   exchange.proposed = true;
-  return log.appendBatch(batch, { to, expectedOffset, signal, span, origin });
+  return topics.appendBatch(batch, { to, expectedOffset, signal, span, origin });
 }
 
 /** Reads one record or `{"records":[…]}`, with the conditions in the same object. */

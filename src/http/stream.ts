@@ -2,7 +2,13 @@ import type { ServerResponse } from "node:http";
 import { recordToJson, recordToJsonPieces } from "../api/index.ts";
 import type { ObservedCall, ProglogError, RecordCursor } from "../base/index.ts";
 import { AnswerPlace } from "../service/index.ts";
-import type { RecordFormat, TailOptions, Tails, TailSink, TailStream } from "../service/index.ts";
+import type {
+  PartitionTails,
+  RecordFormat,
+  TailOptions,
+  TailSink,
+  TailStream,
+} from "../service/index.ts";
 import type { OpenRequest } from "./connections.ts";
 import type { HttpLimits } from "./context.ts";
 import { errorBody } from "./exchange.ts";
@@ -61,9 +67,9 @@ export class RecordStream implements TailSink {
 
   /**
    * Starts the stream. Nothing is written before the next turn of the event loop. Throws the errors
-   * of `Tails.follow`.
+   * of `PartitionTails.follow`.
    */
-  follow(tails: Tails, options: Omit<TailOptions, "format">): void {
+  follow(tails: PartitionTails, options: Omit<TailOptions, "format">): void {
     const format = this.#kind === "sse" ? SERVER_SENT_EVENTS : NDJSON;
     this.#tail = tails.follow(this, { ...options, format });
     this.#response.once("close", () => this.#close());

@@ -3,7 +3,7 @@ import { asWholeNumber, invalid } from "../api/index.ts";
 import type { RequestedTopic } from "../api/index.ts";
 import type { AppendTarget } from "../base/index.ts";
 import { listTopics, tailsOf, targetOf } from "../service/index.ts";
-import type { Tails } from "../service/index.ts";
+import type { PartitionTails } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
@@ -26,13 +26,13 @@ export async function tailsIn(
   { tails }: GatewayContext,
   query: Query,
   exchange: Exchange,
-): Promise<Tails> {
+): Promise<PartitionTails> {
   return tailsOf(tails, readTopic(query), undefined, () => exchange.signal);
 }
 
-/** The partition for an append; undefined for `default`. */
-export function targetIn({ log }: GatewayContext, query: Query): AppendTarget | undefined {
-  return targetOf(log, { ...readTopic(query), create: readFlag(query, "create") }, undefined);
+/** The partition for an append. */
+export function targetIn(query: Query): AppendTarget {
+  return targetOf({ ...readTopic(query), create: readFlag(query, "create") }, undefined);
 }
 
 export function readTopic(query: Query): RequestedTopic {
@@ -52,11 +52,11 @@ export function readTopic(query: Query): RequestedTopic {
 }
 
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
-export async function getTopics({ log }: GatewayContext, exchange: Exchange): Promise<void> {
+export async function getTopics(context: GatewayContext, exchange: Exchange): Promise<void> {
   const query = readQuery(exchange.search, ["prefix", "after", "limit"]);
   const limit = asWholeNumber(query.get("limit") ?? "0", "limit");
   const asked = { prefix: query.get("prefix") ?? "", after: query.get("after") ?? "", limit };
-  const { topics, more } = await listTopics(log, asked, exchange.access);
+  const { topics, more } = await listTopics(context.topics, asked, exchange.access);
   exchange.json(200, {
     topics: topics.map(({ name, id, settings, partitions }) => ({
       name,

@@ -1,15 +1,14 @@
-import { DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import type { AppendOrigin, Observer, TopicSettings } from "../base/index.ts";
-import { DEFAULT_TOPIC_ID } from "../coordinator/index.ts";
 import type { Coordinator, GroupClient } from "../coordinator/index.ts";
 import { NO_TOPIC_ID, permissionOfKafka, TopicIds } from "../service/index.ts";
 import type {
   CallAccess,
-  ClusterCommitLog,
   ClusterControl,
-  CommitLog,
   Gate,
   KafkaApiName,
+  PartitionReader,
+  Topics,
 } from "../service/index.ts";
 import { brokersOf } from "./brokers.ts";
 import type { Brokers, HostPort } from "./brokers.ts";
@@ -20,7 +19,7 @@ import type { RequestRoom } from "./request-memory.ts";
 
 /** What the requests need of this server. */
 export interface KafkaServices {
-  readonly log: ClusterCommitLog;
+  readonly topics: Topics;
   /** The name of this server. */
   readonly name: string;
   /** Where Kafka's clients reach a server; undefined if it has no Kafka port. */
@@ -56,7 +55,6 @@ export class KafkaCall {
   readonly login: Login;
   readonly #api: KafkaApiName;
   #access: CallAccess | undefined;
-  #isLeading: boolean | undefined;
   #topicIds: TopicIds | undefined;
   /** The name that the client gives itself. */
   readonly clientId: string;
@@ -91,24 +89,12 @@ export class KafkaCall {
     return this.services.coordinator;
   }
 
-  get log(): ClusterCommitLog {
-    return this.services.log;
+  get topics(): Topics {
+    return this.services.topics;
   }
 
   get brokers(): Brokers {
-    return brokersOf(this.log.servers(), this.services.addressOf);
-  }
-
-  /**
-   * Whether this server leads, and so may append and serve Kafka's consumers. Looked up once, because a
-   * request can be about many partitions.
-   */
-  get isLeading(): boolean {
-    const { name } = this.services;
-    this.#isLeading ??= this.log
-      .servers()
-      .servers.some(({ id, isLeader }) => isLeader && id === name);
-    return this.#isLeading;
+    return brokersOf(this.topics.servers(), this.services.addressOf);
   }
 
   /** The client, as the log has to know it. */
@@ -141,16 +127,20 @@ export class KafkaCall {
   }
 
   /** A partition that this server leads, or the error code for the client. */
-  partition(topic: string, index: number, access: CallAccess | undefined): CommitLog | number {
+  partition(
+    topic: string,
+    index: number,
+    access: CallAccess | undefined,
+  ): PartitionReader | number {
     if (access !== undefined && !isAllowed(access, topic)) return KAFKA_ERROR.topicDenied;
-    const log = this.known(topic, index);
+    const log = this.topics.partition({ topic, partition: index });
     if (log === undefined) return KAFKA_ERROR.unknownTopicOrPartition;
-    return this.isLeading ? log : KAFKA_ERROR.notLeader;
+    return this.topics.isLeading ? log : KAFKA_ERROR.notLeader;
   }
 
   /** The id of a topic for clients; `NO_TOPIC_ID` if this server does not know the topic. */
   topicId(name: string): string {
-    const number = name === DEFAULT_TOPIC ? DEFAULT_TOPIC_ID : this.known(name, 0)?.topicEpoch;
+    const number = this.topics.named(name)?.id;
     return number === undefined ? NO_TOPIC_ID : this.topicIdOf(number);
   }
 
@@ -162,18 +152,11 @@ export class KafkaCall {
   /** The topic with this id; undefined if this server does not know it, or if it is deleted. */
   topicWithId(id: string): string | undefined {
     const number = this.#ids.numberIn(id);
-    if (number === DEFAULT_TOPIC_ID) return DEFAULT_TOPIC;
-    return number === undefined ? undefined : this.log.topicWithId(number)?.name;
+    return number === undefined ? undefined : this.topics.withId(number)?.name;
   }
 
   get #ids(): TopicIds {
-    return (this.#topicIds ??= new TopicIds(this.log.servers().clusterId));
-  }
-
-  /** The committed partition; undefined if this server does not know it. */
-  known(topic: string, index: number): CommitLog | undefined {
-    if (topic === DEFAULT_TOPIC) return index === 0 ? this.log : undefined;
-    return this.log.partition({ topic, partition: index });
+    return (this.#topicIds ??= new TopicIds(this.topics.servers().clusterId));
   }
 }
 

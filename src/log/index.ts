@@ -48,7 +48,6 @@ export {
   decodeRemovals,
   decodeTopicChange,
   DEFAULT_PARTITION,
-  DEFAULT_TOPIC_ID,
   encodeParts,
   encodeRemovals,
   encodeTopicChange,
@@ -64,6 +63,14 @@ export {
 export { logWire } from "./format/wire.ts";
 export { Log } from "./log.ts";
 export type { LogOptions } from "./options.ts";
+export {
+  findPartition,
+  partitionNamed,
+  type PartitionRecords,
+  Partitions,
+  topicNamed,
+  topicWithId,
+} from "./read/partitions.ts";
 export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
 export type { CommittedPartition, PartitionReads } from "./read/topic-reader.ts";
 export type { ConfigurationAt, TermRun } from "./recovery/history.ts";

@@ -21,17 +21,19 @@ import type {
   Span,
   TargetedBatch,
   TopicPartition,
+  TopicState,
 } from "../base/index.ts";
-import type { CommittedPartition, Partition, Topic } from "../log/index.ts";
+import { partitionNamed, topicNamed, topicWithId } from "../log/index.ts";
+import type { PartitionId, PartitionRecords, TopicTable } from "../log/index.ts";
 import type { ReplicaId } from "../raft/index.ts";
-import { refuseEarly } from "./appends/checks.ts";
+import { leaderTarget, refuseEarly } from "./appends/checks.ts";
 import { LeaderWait } from "./forward/leader-wait.ts";
 import { ForwardedAppends } from "./forward/receiver.ts";
 import type { ResumeTrace } from "./forward/receiver.ts";
 import { Forwarder } from "./forward/sender.ts";
 import type { AskLeader } from "./forward/sender.ts";
 import type { AppendAllOptions } from "./options.ts";
-import type { CommittedRecords, Replica } from "./replica.ts";
+import type { Replica } from "./replica.ts";
 
 const FROM_MEMORY: Labels = { from: "memory" };
 const FROM_DISK: Labels = { from: "disk" };
@@ -63,13 +65,12 @@ export interface ClusterLogOptions {
 }
 
 /**
- * The log of the cluster for the clients of this server. Appends are forwarded to the leader; reads
- * are served locally. Both are measured.
+ * The topics of the cluster for the clients of this server: `Topics` of the services. Appends are
+ * forwarded to the leader; reads are served locally. Both are measured.
  *
  * An append that fails because of an election is retried for a short time (`LeaderWait`).
  */
 export class ClusterLog {
-  readonly name: string;
   readonly #replica: Replica;
   readonly #gate: AppendGate;
   readonly #clock: Clock;
@@ -78,8 +79,9 @@ export class ClusterLog {
   readonly #forwarder: Forwarder;
   readonly #forwarded: ForwardedAppends;
   readonly #wait: LeaderWait;
+  readonly #partitionDeps: PartitionDeps;
   /** One object for each partition, so that its readers share their work. */
-  readonly #partitions = new WeakMap<Partition, PartitionLog>();
+  readonly #partitions = new WeakMap<PartitionId, ReplicaPartition>();
 
   constructor(replica: Replica, options: ClusterLogOptions) {
     const { ask, gate, clock = systemClock, observer = silentObserver } = options;
@@ -87,7 +89,6 @@ export class ClusterLog {
       random = systemRandom,
       schedule = (task: () => void): void => void setImmediate(task),
     } = options;
-    this.name = replica.name;
     this.#replica = replica;
     this.#gate = gate;
     this.#clock = clock;
@@ -101,6 +102,7 @@ export class ClusterLog {
       resumeTrace: options.resumeTrace,
     });
     this.#wait = new LeaderWait(replica, clock);
+    this.#partitionDeps = { replica, clock, observer };
   }
 
   /** Answers appends that another server has forwarded. */
@@ -143,35 +145,45 @@ export class ClusterLog {
     return appended.finally(() => this.#gate.leave());
   }
 
-  /** The committed topics besides `default`, in the order of their creation. */
-  topics(): Iterable<Topic> {
-    return this.#replica.topicTable.all;
+  named(name: string): TopicState | undefined {
+    return topicNamed(this.#replica.topicTable, name);
   }
 
-  topicWithId(id: number): Topic | undefined {
-    return this.#replica.topicTable.withId(id);
+  withId(id: number): TopicState | undefined {
+    return topicWithId(this.#replica.topicTable, id);
   }
 
-  /** Another number after each erasure of records. */
-  get erasures(): number {
-    return this.#replica.erasures;
+  /** The committed topics besides `default`. */
+  get listed(): TopicTable {
+    return this.#replica.topicTable;
   }
 
-  /** The removed records on this server's disk. */
+  partition(of: TopicPartition): ReplicaPartition | undefined {
+    const id = partitionNamed(this.#replica.topicTable, of);
+    if (id === undefined) return undefined;
+    let reader = this.#partitions.get(id);
+    if (reader === undefined) {
+      const records = this.#replica.partitions.recordsOf(id);
+      reader = new ReplicaPartition(of.topic, records, this.#partitionDeps);
+      this.#partitions.set(id, reader);
+    }
+    return reader;
+  }
+
   get reclaimStatus(): ReclaimStatus {
     return this.#replica.reclaimStatus;
   }
 
-  /** The log of a topic's partition; undefined if this server does not know it, or not yet. */
-  partition(to: TopicPartition): PartitionLog | undefined {
-    const known = this.#replica.topicTable.named(to.topic)?.partitions[to.partition];
-    if (known === undefined) return undefined;
-    let log = this.#partitions.get(known);
-    if (log === undefined) {
-      log = new PartitionLog(this, to, this.#replica.recordsOf(known));
-      this.#partitions.set(known, log);
-    }
-    return log;
+  get isLeading(): boolean {
+    return this.#replica.isLeading;
+  }
+
+  readBarrier(signal?: AbortSignal): Promise<void> {
+    return this.#replica.readBarrier(signal);
+  }
+
+  servers(): ServersInfo {
+    return this.#replica.servers();
   }
 
   createProducer(
@@ -196,7 +208,7 @@ export class ClusterLog {
     attempt: (options: AppendOptions) => Promise<AppendAnswer>,
   ): Promise<AppendAnswer> {
     // A leader of an older version could not read the forwarded append.
-    const tooEarly = options.to === undefined ? undefined : this.#replica.topicsRefusal;
+    const tooEarly = leaderTarget(options.to) && this.#replica.topicsRefusal;
     const refusal = tooEarly ?? this.#gate.enter();
     if (refusal !== undefined) {
       this.#observer.count("append_failures_total", 1, { code: refusal.code });
@@ -210,7 +222,7 @@ export class ClusterLog {
       ({ recordCount, duplicate }) => {
         this.#gate.leave();
         span?.end();
-        this.#observer.measure("append_duration_seconds", this.#secondsSince(startedAt));
+        this.#observer.measure("append_duration_seconds", secondsSince(this.#clock, startedAt));
         if (duplicate) return;
         this.#observer.count("appended_records_total", recordCount);
         this.#observer.count("appended_bytes_total", bytes);
@@ -230,102 +242,28 @@ export class ClusterLog {
     const seen = this.#wait.changes;
     return attempt().catch((error: unknown) => this.#wait.again(error, seen, attempt, options));
   }
-
-  get lowestOffset(): number {
-    return this.#replica.lowestOffset;
-  }
-
-  get highWatermark(): number {
-    return this.#replica.highWatermark;
-  }
-
-  /** `from` is the partition of a topic; default: `default`. */
-  async read(
-    offset: number,
-    maxBytes: number,
-    signal?: AbortSignal,
-    from?: CommittedRecords,
-  ): Promise<readonly Uint8Array[]> {
-    const startedAt = this.#clock.monotonic();
-    const batches = await this.#replica.read(offset, maxBytes, signal, from);
-    this.#observer.measure("read_duration_seconds", this.#secondsSince(startedAt));
-    this.#observer.count("reads_total", 1, FROM_DISK);
-    return batches;
-  }
-
-  readCached(
-    offset: number,
-    maxBytes: number,
-    from?: CommittedRecords,
-  ): readonly Uint8Array[] | undefined {
-    const batches = this.#replica.readCached(offset, maxBytes, from);
-    if (batches !== undefined) this.#observer.count("reads_total", 1, FROM_MEMORY);
-    return batches;
-  }
-
-  readBarrier(signal?: AbortSignal): Promise<void> {
-    return this.#replica.readBarrier(signal);
-  }
-
-  offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined> {
-    return this.#replica.offsetAtTime(timestampMs, signal);
-  }
-
-  onCommit(listener: () => void): () => void {
-    return this.#replica.onCommit(listener);
-  }
-
-  servers(): ServersInfo {
-    return this.#replica.servers();
-  }
-
-  #secondsSince(startedAt: number): number {
-    return (this.#clock.monotonic() - startedAt) / 1_000;
-  }
 }
 
-/**
- * One partition of a topic for the clients of this server, with the methods that `ClusterLog` has for
- * `default`. After the deletion of the topic, all methods about its records fail with `UNKNOWN_LOG`,
- * even if a new topic has the same name.
- */
-export class PartitionLog {
-  /** The name of the topic. */
-  readonly name: string;
-  readonly #log: ClusterLog;
-  readonly #to: TopicPartition;
-  readonly #records: CommittedPartition;
+interface PartitionDeps {
+  readonly replica: Replica;
+  readonly clock: Clock;
+  readonly observer: Observer;
+}
 
-  constructor(log: ClusterLog, to: TopicPartition, records: CommittedPartition) {
-    this.name = to.topic;
-    this.#log = log;
-    this.#to = to;
+/** The committed records of a partition on this server: `PartitionReader` of the services. */
+export class ReplicaPartition {
+  readonly topic: string;
+  readonly topicId: number;
+  readonly partition: number;
+  readonly #records: PartitionRecords;
+  readonly #deps: PartitionDeps;
+
+  constructor(topic: string, records: PartitionRecords, deps: PartitionDeps) {
+    this.topic = topic;
+    this.topicId = records.topicId;
+    this.partition = records.partition;
     this.#records = records;
-  }
-
-  append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
-    return this.#log.append(record, { ...options, to: this.#to });
-  }
-
-  appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
-    return this.#log.appendBatch(batch, { ...options, to: this.#to });
-  }
-
-  createProducer(
-    name: string,
-    signal?: AbortSignal,
-    origin?: AppendOrigin,
-  ): Promise<ProducerIdentity> {
-    return this.#log.createProducer(name, signal, origin);
-  }
-
-  get erasures(): number {
-    return this.#log.erasures;
-  }
-
-  /** Later topics with the same name have a higher one. */
-  get topicEpoch(): number {
-    return this.#records.topicId;
+    this.#deps = deps;
   }
 
   get lowestOffset(): number {
@@ -336,28 +274,39 @@ export class PartitionLog {
     return this.#records.highWatermark;
   }
 
-  read(offset: number, maxBytes: number, signal?: AbortSignal): Promise<readonly Uint8Array[]> {
-    return this.#log.read(offset, maxBytes, signal, this.#records);
+  get erasures(): number {
+    return this.#deps.replica.erasures;
+  }
+
+  async read(
+    offset: number,
+    maxBytes: number,
+    signal?: AbortSignal,
+  ): Promise<readonly Uint8Array[]> {
+    const { replica, clock, observer } = this.#deps;
+    const startedAt = clock.monotonic();
+    const batches = await replica.read(offset, maxBytes, signal, this.#records);
+    observer.measure("read_duration_seconds", secondsSince(clock, startedAt));
+    observer.count("reads_total", 1, FROM_DISK);
+    return batches;
   }
 
   readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined {
-    return this.#log.readCached(offset, maxBytes, this.#records);
+    const { replica, observer } = this.#deps;
+    const batches = replica.readCached(offset, maxBytes, this.#records);
+    if (batches !== undefined) observer.count("reads_total", 1, FROM_MEMORY);
+    return batches;
   }
 
-  readBarrier(signal?: AbortSignal): Promise<void> {
-    return this.#log.readBarrier(signal);
-  }
-
-  async offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined> {
-    signal?.throwIfAborted();
-    return this.#records.offsetAtTime(timestampMs);
+  offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined> {
+    return this.#deps.replica.offsetAtTime(timestampMs, signal, this.#records);
   }
 
   onCommit(listener: () => void): () => void {
     return this.#records.onCommit(listener);
   }
+}
 
-  servers(): ServersInfo {
-    return this.#log.servers();
-  }
+function secondsSince(clock: Clock, startedAt: number): number {
+  return (clock.monotonic() - startedAt) / 1_000;
 }

@@ -43,6 +43,7 @@ export {
   planBootstrap,
 } from "./bootstrap.ts";
 export type { BootstrapState, Outcome, Proposal, Waiting } from "./bootstrap.ts";
+export { leaderTarget } from "./appends/checks.ts";
 export type { Members } from "./members.ts";
 export { type AppendGate, ClusterLog, type ClusterLogOptions } from "./cluster-log.ts";
 export type { AskLeader } from "./forward/sender.ts";

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { decodeBatch, encodeBatch, readBatchHeader, silentObserver } from "../base/index.ts";
 import type { Configuration } from "../base/index.ts";
 import { ENTRY_TYPE } from "../log/index.ts";
-import type { CommitLog } from "../service/commit-log.ts";
+import type { CommitLog } from "../agent/commit-log.ts";
 import * as limits from "./limits.ts";
 import { ProducerTable } from "./producers/producers.ts";
 import { Replica } from "./replica.ts";

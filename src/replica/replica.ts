@@ -1,4 +1,5 @@
 import {
+  DEFAULT_TARGET,
   DEFAULT_TOPIC,
   offsetOutOfRange,
   ProglogError,
@@ -6,8 +7,6 @@ import {
   systemClock,
   systemRandom,
   TOPICS_LEVEL,
-  unknownPartition,
-  unknownTopic,
 } from "../base/index.ts";
 import type {
   AppendAnswer,
@@ -24,11 +23,12 @@ import type {
   TargetedBatch,
   TopicPartition,
 } from "../base/index.ts";
-import { checkErasure, DEFAULT_PARTITION, tryErasure } from "../log/index.ts";
+import { checkErasure, Partitions, tryErasure } from "../log/index.ts";
 import type {
   CommittedPartition,
   OffsetRange,
   Partition,
+  PartitionRecords,
   TopicRequest,
   TopicTable,
 } from "../log/index.ts";
@@ -62,15 +62,14 @@ export class Replica implements AsyncDisposable {
   /** This replica in the log's configuration. */
   readonly replicaId: ReplicaId;
   readonly appends: Appends;
+  /** The committed records of all partitions, including that of `default`. */
+  readonly partitions: Partitions;
   readonly #options: ReplicaOptions;
   readonly #consensus: Consensus;
   readonly #reads: ReadRounds;
   readonly #retention: Retention;
   readonly #repair: Repair;
   readonly #members: Members;
-  /** The records of `default`. */
-  readonly #records: CommittedRecords;
-  readonly #listeners = new Set<() => void>();
   readonly #changeListeners = new Set<() => void>();
   /** The configuration last reported to the change listeners. */
   #configuration: Configuration;
@@ -86,22 +85,12 @@ export class Replica implements AsyncDisposable {
 
   private constructor(options: ReplicaOptions, ports: ReplicaPorts, consensus: Consensus) {
     const { log, producers, replicaId, inflate, olderServers = () => [] } = options;
-    this.name = options.name ?? "default";
+    this.name = options.name ?? DEFAULT_TOPIC;
     this.replicaId = replicaId;
     this.#options = options;
     this.#consensus = consensus;
     this.#highWatermark = consensus.commitOffset;
-    const highWatermark = (): number => this.#highWatermark;
-    this.#records = {
-      get lowestOffset() {
-        return Math.min(log.lowestOffset, highWatermark());
-      },
-      get highWatermark() {
-        return highWatermark();
-      },
-      readCached: (offset, range) => log.readCached(offset, range),
-      readBatches: (offset, range) => log.readBatches(offset, range),
-    };
+    this.partitions = new Partitions(log, () => this.#highWatermark);
     this.#configuration = consensus.configuration;
     const leader = (): { name: string; rpcAddress: string } | undefined => this.#leaderServer();
     const appends = { ...ports, log, producers, inflate, consensus, leader, olderServers };
@@ -138,7 +127,7 @@ export class Replica implements AsyncDisposable {
    */
   static async start(options: ReplicaOptions): Promise<Replica> {
     const ports = portsOf(options);
-    const { log, replicaId, name = "default" } = options;
+    const { log, replicaId, name = DEFAULT_TOPIC } = options;
     const { catchUpBytesPerSecond = limits.catchUpBytesPerSecond } = options;
     const consensus = await Consensus.open({
       ...ports,
@@ -222,7 +211,7 @@ export class Replica implements AsyncDisposable {
 
   /** The first readable offset. */
   get lowestOffset(): number {
-    return this.#records.lowestOffset;
+    return this.partitions.default.lowestOffset;
   }
 
   /** The offset after the last committed record. */
@@ -272,32 +261,23 @@ export class Replica implements AsyncDisposable {
     return this.#options.log.reclaimStatus;
   }
 
-  /** The committed records of a partition; undefined if this replica does not know it. */
+  /** The committed records of a partition in `topicTable`; undefined if it is not there. */
   recordsAt({ topic, partition }: TopicPartition): CommittedPartition | undefined {
     const found = this.topicTable.named(topic)?.partitions[partition];
     return found && this.recordsOf(found);
   }
 
-  /** The committed records of a partition in `topics`. */
+  /** The committed records of a partition in `topicTable`. */
   recordsOf(partition: Partition): CommittedPartition {
     return this.#options.log.partition(partition);
   }
 
-  /** Returns whole batches of committed records; see `CommitLog.read`. */
-  read(
+  /** Returns whole batches of committed records; see `PartitionReader.read`. */
+  async read(
     offset: number,
     maxBytes: number,
     signal?: AbortSignal,
-    from: CommittedRecords = this.#records,
-  ): Promise<readonly Uint8Array[]> {
-    return this.#read(from, offset, maxBytes, signal);
-  }
-
-  async #read(
-    from: CommittedRecords,
-    offset: number,
-    maxBytes: number,
-    signal: AbortSignal | undefined,
+    from: CommittedRecords = this.partitions.default,
   ): Promise<readonly Uint8Array[]> {
     if (signal?.aborted === true) throw abortError(signal);
     checkOffset(offset);
@@ -333,7 +313,7 @@ export class Replica implements AsyncDisposable {
   readCached(
     offset: number,
     maxBytes: number,
-    from: CommittedRecords = this.#records,
+    from: CommittedRecords = this.partitions.default,
   ): readonly Uint8Array[] | undefined {
     const { lowestOffset, highWatermark: limitOffset } = from;
     if (!(offset >= lowestOffset && offset <= limitOffset)) return undefined;
@@ -353,10 +333,13 @@ export class Replica implements AsyncDisposable {
   }
 
   /** The first committed offset with a timestamp at or after `timestampMs` (ms since 1970). */
-  async offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined> {
-    if (signal?.aborted === true) throw abortError(signal);
-    const offset = await this.#options.log.offsetAtTime(timestampMs);
-    return offset === undefined || offset >= this.#highWatermark ? undefined : offset;
+  offsetAtTime(
+    timestampMs: number,
+    signal?: AbortSignal,
+    from: PartitionRecords = this.partitions.default,
+  ): Promise<number | undefined> {
+    if (signal?.aborted === true) return Promise.reject(abortError(signal));
+    return from.offsetAtTime(timestampMs);
   }
 
   /**
@@ -364,10 +347,7 @@ export class Replica implements AsyncDisposable {
    * function.
    */
   onCommit(listener: () => void): () => void {
-    this.#listeners.add(listener);
-    return () => {
-      this.#listeners.delete(listener);
-    };
+    return this.partitions.default.onCommit(listener);
   }
 
   /**
@@ -424,26 +404,20 @@ export class Replica implements AsyncDisposable {
     return this.#retention.set(rule);
   }
 
-  /**
-   * Deletes the records below `offset`. Rejects with `OFFSET_OUT_OF_RANGE` above the high
-   * watermark.
-   */
-  async deleteBefore(offset: number): Promise<void> {
-    checkOffset(offset);
-    if (offset > this.#highWatermark) throw this.#outOfRange(offset);
-    await this.#retention.deleteBefore(offset);
+  /** `removeBefore` for `default`. */
+  deleteBefore(offset: number): Promise<void> {
+    return this.removeBefore(DEFAULT_TARGET, offset);
   }
 
   /**
-   * Removes the records of a topic's partition below `offset`. Rejects with `UNKNOWN_LOG`, and with
+   * Removes the records of a partition below `offset`. Rejects with `UNKNOWN_LOG`, and with
    * `OFFSET_OUT_OF_RANGE` above the high watermark.
    */
-  async removeBefore(to: TopicPartition, offset: number): Promise<void> {
+  async removeBefore(of: TopicPartition, offset: number): Promise<void> {
     checkOffset(offset);
-    const partition = this.#partitionOf(to);
-    const { highWatermark = 0, lowestOffset = 0 } = this.recordsAt(to) ?? {};
-    if (offset > highWatermark) throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
-    if (offset > lowestOffset) await this.#retention.removeBefore(partition, offset);
+    const records = this.partitions.find(of, this.#options.log.topics);
+    if (offset > records.highWatermark) throw offsetOutOfRange(offset, records);
+    await this.#retention.removeBefore(records, offset);
   }
 
   /**
@@ -453,12 +427,9 @@ export class Replica implements AsyncDisposable {
    */
   async eraseRecords(of: TopicPartition, range: OffsetRange): Promise<void> {
     const { log } = this.#options;
-    const isDefault = of.topic === DEFAULT_TOPIC;
-    if (isDefault && of.partition !== 0) throw unknownPartition(of, 1);
-    const partition = isDefault ? undefined : this.#partitionOf(of);
-    const records = partition === undefined ? this.#records : this.recordsOf(partition);
-    const { topicId, partition: number } = partition ?? DEFAULT_PARTITION;
-    const erasure = { topicId, partition: number, ...range };
+    const records = this.partitions.find(of, log.topics);
+    const { topicId, partition } = records;
+    const erasure = { topicId, partition, from: range.from, to: range.to };
     checkErasure(records, erasure, log.topics.erasures);
     await tryErasure(records, range);
     await this.#retention.erase(erasure);
@@ -473,22 +444,12 @@ export class Replica implements AsyncDisposable {
     await this.#consensus.close();
     this.#reads.fail(closed);
     this.#members.fail(closed);
-    this.#listeners.clear();
+    this.partitions.default.listeners.clear();
     this.#changeListeners.clear();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
-  }
-
-  /** Throws `UNKNOWN_LOG`. */
-  #partitionOf(of: TopicPartition): Partition {
-    const { topics } = this.#options.log;
-    const topic = topics.named(of.topic);
-    if (topic === undefined) throw unknownTopic(of.topic, topics.names);
-    const partition = topic.partitions[of.partition];
-    if (partition === undefined) throw unknownPartition(of, topic.partitions.length);
-    return partition;
   }
 
   async #start(): Promise<void> {
@@ -603,12 +564,7 @@ export class Replica implements AsyncDisposable {
     const { commitOffset } = this.#consensus;
     if (commitOffset === this.#highWatermark) return;
     this.#highWatermark = commitOffset;
-    for (const listener of this.#listeners) listener();
-  }
-
-  #outOfRange(offset: number): ProglogError {
-    const { lowestOffset, highWatermark } = this;
-    return offsetOutOfRange(offset, { lowestOffset, highWatermark });
+    for (const listener of this.partitions.default.listeners) listener();
   }
 }
 

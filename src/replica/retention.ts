@@ -1,7 +1,7 @@
 import { ProglogError } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { emptiedTopics, encodeRemovals } from "../log/index.ts";
-import type { Erasure, LogStart, Partition, Removal } from "../log/index.ts";
+import type { Erasure, LogStart, PartitionRecords, Removal } from "../log/index.ts";
 import type { Appends } from "./appends/appends.ts";
 import * as limits from "./limits.ts";
 import type { ReplicaLog } from "./ports.ts";
@@ -65,8 +65,16 @@ export class Retention {
     await this.#appends.propose({ kind: "logStart", plan }, {});
   }
 
-  /** Deletes all records below `offset`, which must be committed. */
-  async deleteBefore(offset: number): Promise<void> {
+  /** Removes the records of a partition below `offset`, which must be committed. */
+  async removeBefore(records: PartitionRecords, offset: number): Promise<void> {
+    const row = this.#log.topics.partition(records);
+    if (row === undefined) return this.#startDefaultAt(offset);
+    if (offset <= records.lowestOffset) return;
+    await this.#remove([await this.#log.removalBefore(row, offset)]);
+  }
+
+  /** `default` has no row in the table of topics: its lowest offset is a part of the log start. */
+  async #startDefaultAt(offset: number): Promise<void> {
     const plan = (): LogStart => {
       const present = this.#log.control.logStart;
       return offset > present.offset ? this.#log.logStartAt(offset) : present;
@@ -86,11 +94,6 @@ export class Retention {
     for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
       await this.#appends.changeTopic({ kind: "delete", name, ifEmptyId: id });
     }
-  }
-
-  /** Removes the records of a topic's partition below `offset`. */
-  async removeBefore(partition: Partition, offset: number): Promise<void> {
-    await this.#remove([await this.#log.removalBefore(partition, offset)]);
   }
 
   async #remove(removals: readonly Removal[]): Promise<void> {

@@ -4,12 +4,12 @@ import { MemoryCommitLog } from "../../test/support/memory-commit-log.ts";
 import { decodeBatch } from "../base/index.ts";
 import type { AppendOptions, RecordInput } from "../base/index.ts";
 import { appendRecord } from "./append-record.ts";
-import type { CommitLog } from "./commit-log.ts";
+import type { Topics } from "./topics.ts";
 
 test("a record with many headers is encoded while it waits, and is read unchanged", async () => {
   const log = new MemoryCommitLog();
   const waiting: string[] = [];
-  const watched: CommitLog = Object.create(log, {
+  const watched: Topics = Object.create(log, {
     append: {
       value: (record: RecordInput, options: AppendOptions) => {
         waiting.push("objects");
@@ -22,7 +22,7 @@ test("a record with many headers is encoded while it waits, and is read unchange
         return log.appendBatch(batch, options);
       },
     },
-  }) as CommitLog;
+  }) as Topics;
   const value = Buffer.from("x");
   for (const [index, count] of [0, 4, 5, 1_000].entries()) {
     const offset = 2 * index;

@@ -10,13 +10,13 @@ import {
 } from "../base/index.ts";
 import type { RecordCursor, Span } from "../base/index.ts";
 import { cursorIn } from "../compression/index.ts";
-import type { CommitLog } from "./commit-log.ts";
 import { asPlainRun, inflateRun } from "./tails/inflate.ts";
 import { readLargeRecord } from "./tails/large-read.ts";
 import type { Run } from "./tails/page.ts";
-import type { Tails } from "./tails/tails.ts";
-import { isBehind, tailsOf } from "./topics.ts";
-import type { Access } from "./topics.ts";
+import type { PartitionTails, Tails } from "./tails/tails.ts";
+import { isBehind, tailsOf } from "./targets.ts";
+import type { Access } from "./targets.ts";
+import type { PartitionReader } from "./topics.ts";
 
 /** A read request with offsets that a log can have. */
 export interface ReadRequest extends ConsumeRequest {
@@ -25,7 +25,7 @@ export interface ReadRequest extends ConsumeRequest {
 }
 
 /** Rejects offsets above 2^53−1, which are decoded as bigint. Others can still be outside of this log. */
-export function checkOffsets(log: CommitLog, request: ConsumeRequest): ReadRequest {
+export function checkOffsets(log: PartitionReader, request: ConsumeRequest): ReadRequest {
   const { offset, minOffset } = request;
   if (typeof offset === "bigint") throw offsetOutOfRange(offset, log);
   if (typeof minOffset === "bigint") throw offsetOutOfRange(minOffset, log);
@@ -34,7 +34,7 @@ export function checkOffsets(log: CommitLog, request: ConsumeRequest): ReadReque
 
 /** Waits until the server has the record at `minOffset`. `tailsOf` has made linearizable reads wait. */
 export async function awaitFreshness(
-  tails: Tails,
+  tails: PartitionTails,
   request: ReadRequest,
   signal: AbortSignal,
 ): Promise<void> {
@@ -44,11 +44,10 @@ export async function awaitFreshness(
 }
 
 /** Whether the server lacks the record at `minOffset`. */
-export function needsFreshness({ log }: Tails, request: ReadRequest): boolean {
+export function needsFreshness({ log }: PartitionTails, request: ReadRequest): boolean {
   return isBehind(log, request);
 }
 
-type Source = Pick<Tails, "log" | "recordReads" | "large">;
 type Encode<T> = (cursor: RecordCursor, term: number) => T;
 /** Runs the function when there is room for its answer. */
 type Turn<T> = (make: () => Promise<T>) => Promise<T>;
@@ -59,7 +58,7 @@ type Turn<T> = (make: () => Promise<T>) => Promise<T>;
  * limits only the read itself, so that calls that wait for a record do not block others.
  */
 export async function readRecord<T>(
-  tails: Source,
+  tails: PartitionTails,
   offset: number,
   signal: () => AbortSignal,
   encode: Encode<T>,
@@ -67,18 +66,18 @@ export async function readRecord<T>(
   turn: Turn<T> = (make) => make(),
 ): Promise<T> {
   const { log } = tails;
-  if (offset >= log.highWatermark) await log.readBarrier(signal());
+  if (offset >= log.highWatermark) await tails.all.topics.readBarrier(signal());
   return turn(() => readCommitted(tails, offset, signal, encode, span));
 }
 
 async function readCommitted<T>(
-  source: Source,
+  source: PartitionTails,
   offset: number,
   signal: () => AbortSignal,
   encode: Encode<T>,
   span?: Span,
 ): Promise<T> {
-  const { log, recordReads } = source;
+  const { log, all } = source;
   if (offset < log.lowestOffset || offset >= log.highWatermark) {
     throw offsetOutOfRange(offset, log);
   }
@@ -87,7 +86,7 @@ async function readCommitted<T>(
   const encoded = plain && recordOf(plain, offset, encode);
   if (encoded !== undefined) return encoded;
   for (let next = offset; next < log.highWatermark;) {
-    const { found, endOffset, isLarge } = await recordReads.run(async () => {
+    const { found, endOffset, isLarge } = await all.recordReads.run(async () => {
       const batches = await traced(span, "log.read", () => log.read(next, 1, signal()));
       const run = await inflateRun(batches.slice(0, 1));
       const { isLarge = false } = run;

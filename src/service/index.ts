@@ -28,12 +28,6 @@ export {
 export { appendRecord } from "./append-record.ts";
 export type { ClusterControl } from "./cluster-control.ts";
 export {
-  type ClusterCommitLog,
-  type CommitLog,
-  offsetsSince,
-  type TopicState,
-} from "./commit-log.ts";
-export {
   awaitFreshness,
   checkOffsets,
   consume,
@@ -45,6 +39,7 @@ export { type ExternalPort, serversFrom } from "./external-port.ts";
 export { failureOf, refusalOf } from "./failures.ts";
 export type { GroupControl } from "./group-control.ts";
 export { Linked, LinkedList } from "./linked-list.ts";
+export { listTopics } from "./list-topics.ts";
 export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export {
@@ -55,6 +50,7 @@ export {
 } from "./offsets-by-time.ts";
 export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";
 export type { TailOptions, TailSink, TailStream } from "./tails/stream.ts";
-export { Tails } from "./tails/tails.ts";
+export { type PartitionTails, Tails } from "./tails/tails.ts";
+export { type Access, findPartition, isBehind, partitionIn, tailsOf, targetOf } from "./targets.ts";
 export { NO_TOPIC_ID, TopicIds } from "./topic-ids.ts";
-export { type Access, isBehind, listTopics, tailsOf, targetOf } from "./topics.ts";
+export { type ListedTopic, offsetsSince, type PartitionReader, type Topics } from "./topics.ts";

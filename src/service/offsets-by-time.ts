@@ -12,7 +12,7 @@ import {
   Semaphore,
 } from "../base/index.ts";
 import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "../compression/index.ts";
-import type { CommitLog } from "./commit-log.ts";
+import type { PartitionReader } from "./topics.ts";
 import * as limits from "./limits.ts";
 import { processMeter } from "./memory/meter.ts";
 
@@ -33,7 +33,7 @@ export const SEARCH_MEMORY_BYTES: number = limits.batchBytesMax + limits.smallIn
  * `limits.kafkaSearchBytesMax` it answers the offset that it has reached: consumers may read too much.
  */
 export async function firstAtTime(
-  log: CommitLog,
+  log: PartitionReader,
   timestamp: number,
   signal?: AbortSignal,
 ): Promise<TimedOffset | undefined> {
@@ -61,7 +61,7 @@ export async function firstAtTime(
  * the end until earlier records were appended too early to have it, or for `limits.kafkaSearchBytesMax`.
  */
 export async function newestRecord(
-  log: CommitLog,
+  log: PartitionReader,
   signal?: AbortSignal,
 ): Promise<TimedOffset | undefined> {
   let newest: TimedOffset | undefined;
@@ -101,11 +101,11 @@ class Search {
   spentBytes = 0;
   /** The lowest offset of all batches that were visited. */
   firstOffset = Infinity;
-  readonly #log: CommitLog;
+  readonly #log: PartitionReader;
   readonly #signal: AbortSignal | undefined;
   readonly #visitor: Visitor;
 
-  constructor(log: CommitLog, signal: AbortSignal | undefined, visitor: Visitor) {
+  constructor(log: PartitionReader, signal: AbortSignal | undefined, visitor: Visitor) {
     this.#log = log;
     this.#signal = signal;
     this.#visitor = visitor;

@@ -1,194 +1,147 @@
-import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Offsets } from "../api/index.ts";
 import type {
-  ListTopicsRequest,
-  RequestedTarget,
-  RequestedTopic,
-  TopicPage,
-} from "../api/index.ts";
-import {
-  checkNotInternal,
-  DEFAULT_TOPIC,
-  ProglogError,
-  unknownPartition,
-  unknownTopic,
+  AppendAnswer,
+  AppendedBatch,
+  AppendOptions,
+  AppendOrigin,
+  ProducerIdentity,
+  ReclaimStatus,
+  RecordInput,
+  ServersInfo,
+  TargetedBatch,
+  TopicPartition,
+  TopicState,
 } from "../base/index.ts";
-import type { AppendTarget, TopicInfo } from "../base/index.ts";
-import type { CallAccess } from "./access/call-access.ts";
-import type { CommitLog, TopicState } from "./commit-log.ts";
-import * as limits from "./limits.ts";
-import type { Tails } from "./tails/tails.ts";
-import { TopicIds } from "./topic-ids.ts";
-
-/** What a call may use; undefined without access control. */
-export type Access = Pick<CallAccess, "allows" | "check"> | undefined;
 
 /**
- * The partition for an append; undefined for `default`. The leader finds out whether the topic exists.
- * Throws like `partitionOf`, and `INVALID_ARGUMENT` for an internal topic.
+ * The topics of the cluster, as every protocol uses them. `default` is one of them, with the id 0 and
+ * one partition. `ClusterLog` implements this; the agent connects them.
+ *
+ * Lookups see what this server knows to be committed, and return undefined for the rest.
  */
-export function targetOf(
-  log: CommitLog,
-  request: RequestedTarget,
-  access: Access,
-): AppendTarget | undefined {
-  const to = partitionOf(log, request, access);
-  checkNotInternal(request.log);
-  return to;
-}
+export interface Topics {
+  named(name: string): TopicState | undefined;
 
-/** Throws `PERMISSION_DENIED`, and `UNKNOWN_LOG` for another partition of `default`. */
-function partitionOf(
-  log: CommitLog,
-  request: RequestedTarget,
-  access: Access,
-): AppendTarget | undefined {
-  const { log: topic, partition = 0, create } = request;
-  access?.check(topic);
-  if (topic !== "" && topic !== DEFAULT_TOPIC) {
-    if (log.partition === undefined) throw unknownTopic(topic);
-    return { topic, partition, create };
-  }
-  if (partition > 0) throw unknownPartition({ topic: DEFAULT_TOPIC, partition }, 1);
-  return undefined;
-}
+  withId(id: number): TopicState | undefined;
 
-/**
- * The readers of the partition that a request names. Returns a promise if this server must first
- * catch up: for a linearizable request, and if it does not know the topic, or only an earlier one
- * with its name. Throws or rejects like `partitionOf`, and if another topic has the name now.
- */
-export function tailsOf(
-  tails: Tails,
-  request: RequestedTopic & { readonly linearizable?: boolean | undefined },
-  access: Access,
-  signal: () => AbortSignal,
-): Tails | Promise<Tails> {
-  const to = partitionOf(tails.log, request, access);
-  // The topic that this server knows may have been deleted and created again.
-  if (request.linearizable === true) return findTails(tails, to, request, signal);
-  if (to === undefined) return tails;
-  const known = tails.log.partition?.(to);
-  const isMeant = known !== undefined && epochFits(known, request);
-  return isMeant ? tails.of(known) : findTails(tails, to, request, signal);
-}
+  readonly listed: TopicList;
 
-function epochFits(
-  { topicEpoch = 0 }: CommitLog,
-  { topicEpoch: asked, topicEpochMin = 0 }: RequestedTopic,
-): boolean {
-  return topicEpoch >= topicEpochMin && (asked === undefined || asked === topicEpoch);
-}
+  /** The same object as long as the topic exists, so that its readers can share their work. */
+  partition(of: TopicPartition): PartitionReader | undefined;
 
-/** Whether this server does not have the record yet that a request waits for. */
-export function isBehind(
-  { highWatermark, topicEpoch = 0 }: CommitLog,
-  { minOffset, topicEpochMin }: RequestedTopic & { readonly minOffset: number | undefined },
-): boolean {
-  // The offset is that of an earlier topic with this name.
-  if (topicEpochMin !== undefined && topicEpochMin < topicEpoch) return false;
-  return minOffset !== undefined && minOffset >= highWatermark;
-}
+  /**
+   * Appends one record; resolves when it is committed. Rejects with `notAppended` if the record was
+   * rejected before anything was written.
+   */
+  append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer>;
 
-async function findTails(
-  tails: Tails,
-  to: AppendTarget | undefined,
-  request: RequestedTopic,
-  signal: () => AbortSignal,
-): Promise<Tails> {
-  const { log } = tails;
-  await log.readBarrier(signal());
-  if (to === undefined) return tails;
-  const found = log.partition?.(to);
-  if (found !== undefined && epochFits(found, request)) return tails.of(found);
-  if (found !== undefined) throw wasReplaced(to.topic);
-  const topic = findTopic(log, to.topic);
-  if (topic !== undefined) throw unknownPartition(to, topic.partitions.length);
-  throw unknownTopic(to.topic, namesOf(log));
-}
+  /**
+   * Appends one RecordBatch (magic 2) and validates it. The log takes ownership of the array and
+   * writes base offset and leader epoch into it, so the caller must not use it again.
+   */
+  appendBatch(batch: Uint8Array, options: AppendOptions): Promise<AppendAnswer>;
 
-function wasReplaced(topic: string): ProglogError {
-  const message = `the topic "${topic}" was deleted, and another one has its name now`;
-  return new ProglogError("UNKNOWN_LOG", message, { details: { topic }, notAppended: true });
-}
+  /** The producer belongs to the subject of `origin`; without one, every subject may use it. */
+  createProducer(
+    name: string,
+    signal?: AbortSignal,
+    origin?: AppendOrigin,
+  ): Promise<ProducerIdentity>;
 
-function findTopic(log: CommitLog, name: string): TopicState | undefined {
-  for (const topic of log.topics?.() ?? []) if (topic.name === name) return topic;
-  return undefined;
-}
+  /**
+   * Appends batches to several partitions of topics, all or none. Resolves with their offsets in the
+   * same order. `default` cannot be among them.
+   */
+  appendAll(
+    batches: readonly TargetedBatch[],
+    options: Pick<AppendOptions, "origin" | "signal" | "span">,
+  ): Promise<readonly AppendedBatch[]>;
 
-function* namesOf(log: CommitLog): Generator<string> {
-  for (const { name } of log.topics?.() ?? []) yield name;
-}
+  /**
+   * Resolves when this replica has everything that was committed before the call (ReadIndex,
+   * section 6.4 of the Raft dissertation). The high watermark then includes it.
+   */
+  readBarrier(signal?: AbortSignal): Promise<void>;
 
-const NOTHING_REMOVED = { reclaimableBytes: 0, reclaimedBytes: 0, pendingErasures: 0 };
+  servers(): ServersInfo;
 
-/** Topics whose permissions are checked in one turn of the event loop. */
-const CHECKS_PER_TURN = 256;
+  /** Whether this server is the leader, and can decide appends. */
+  readonly isLeading: boolean;
 
-/** The topics that a caller may use, in the order of their names. */
-export async function listTopics(
-  log: CommitLog,
-  { prefix, after, limit }: ListTopicsRequest,
-  access: Access,
-): Promise<TopicPage> {
-  const count = Math.min(limit || limits.topicsListedMax, limits.topicsListedMax);
-  const ids = new TopicIds(log.servers().clusterId);
-  const removed = log.reclaimStatus ?? NOTHING_REMOVED;
-  const topics: TopicInfo[] = [];
-  let bytes = 0;
-  for (let last = after; ;) {
-    const next = firstAfter(log.topics?.() ?? [], last, prefix);
-    for (const topic of next) {
-      if (access?.allows(topic.name) === false) continue;
-      bytes += describedBytes(topic);
-      const isFull = topics.length === count || bytes > limits.topicsListedBytesMax;
-      if (isFull && topics.length > 0) return { topics, more: true, ...removed };
-      topics.push(describe(topic, ids));
-    }
-    if (next.length < CHECKS_PER_TURN) return { topics, more: false, ...removed };
-    last = (next.at(-1) as TopicState).name;
-    await nextTurn();
-  }
+  /** The removed records on this server's disk. */
+  readonly reclaimStatus: ReclaimStatus;
 }
 
 /**
- * The first topics after a name, in the order of names. There may be 100,000 topics, so they are not
- * all sorted.
+ * The topics that lists show, with their sizes. Lists omit `default`, because programs delete all
+ * topics that they get.
  */
-function firstAfter(topics: Iterable<TopicState>, after: string, prefix: string): TopicState[] {
-  let first: TopicState[] = [];
-  let end: string | undefined;
-  const sortFirst = (): void => {
-    first.sort((a, b) => (a.name < b.name ? -1 : 1));
-    first = first.slice(0, CHECKS_PER_TURN);
-  };
-  for (const topic of topics) {
-    const { name } = topic;
-    const isLater = end !== undefined && name >= end;
-    if (name <= after || isLater || !name.startsWith(prefix)) continue;
-    if (first.push(topic) < 2 * CHECKS_PER_TURN) continue;
-    sortFirst();
-    end = first.at(-1)?.name;
-  }
-  sortFirst();
-  return first;
+export interface TopicList {
+  /** In the order of their creation. */
+  readonly all: Iterable<ListedTopic>;
+  readonly names: Iterable<string>;
+  named(name: string): ListedTopic | undefined;
+  withId(id: number): ListedTopic | undefined;
 }
 
-/** The approximate size of a topic in an answer. */
-function describedBytes({ name, settings, partitions }: TopicState): number {
-  const text = Object.entries(settings).reduce((sum, pair) => sum + pair.join("").length + 8, 0);
-  return 64 + name.length + text + 32 * partitions.length;
+/** A topic with the offsets and sizes of its partitions. */
+export interface ListedTopic extends TopicState {
+  readonly partitions: readonly {
+    readonly lowestOffset: number;
+    readonly nextOffset: number;
+    readonly appendedBytes: number;
+    readonly removedBytes: number;
+  }[];
 }
 
-function describe(topic: TopicState, ids: TopicIds): TopicInfo {
-  return {
-    name: topic.name,
-    id: ids.of(topic.id),
-    settings: topic.settings,
-    partitions: topic.partitions.map((partition) => ({
-      lowest: partition.lowestOffset,
-      next: partition.nextOffset,
-      sizeBytes: Math.max(0, partition.appendedBytes - partition.removedBytes),
-    })),
-  };
+/**
+ * The committed records of one partition on this server. After the deletion of its topic, offsets and
+ * reads fail with `UNKNOWN_LOG`, even if a new topic has the same name.
+ */
+export interface PartitionReader extends TopicPartition {
+  readonly topicId: number;
+
+  /** The first offset that can be read. */
+  readonly lowestOffset: number;
+  /** One past the highest committed offset. */
+  readonly highWatermark: number;
+
+  /**
+   * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch.
+   * The first may begin before `offset`. Empty if `offset` equals the high watermark. The arrays
+   * are shared and must not be modified. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset
+   * and above the high watermark, and with `DATA_LOSS` if the stored records are damaged.
+   */
+  read(offset: number, maxBytes: number, signal?: AbortSignal): Promise<readonly Uint8Array[]>;
+
+  /** The same from memory; undefined if the disk would have to be read. */
+  readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined;
+
+  /** The first offset appended at or after a time (ms since 1970); undefined if there is none. */
+  offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined>;
+
+  /**
+   * Calls back after each increase of the high watermark. Returns a function that unsubscribes. The
+   * listener must not throw.
+   */
+  onCommit(listener: () => void): () => void;
+
+  /** Another number after each erasure of records. Batches that were read before may have them. */
+  readonly erasures: number;
+}
+
+/**
+ * The lowest and the next offset, and the first one appended at or after a time. If there is none,
+ * `next` is the end of the log before the search: records appended during the search are also newer
+ * than the time, and a client that continues from `next` must get them.
+ */
+export async function offsetsSince(
+  log: PartitionReader,
+  timestampMs: number,
+  signal?: AbortSignal,
+): Promise<Offsets> {
+  const end = log.highWatermark;
+  const atTimestamp = await log.offsetAtTime(timestampMs, signal);
+  const next = atTimestamp === undefined ? end : log.highWatermark;
+  return { lowest: log.lowestOffset, next, atTimestamp };
 }

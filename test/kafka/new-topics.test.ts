@@ -41,6 +41,16 @@ test("all clients that ask for a new topic at once see it with the server's defa
   assert.deepEqual(await valuesOf(client, RESOURCE.broker, broker, keys), ["3", "4096", "60000"]);
 });
 
+test("the list of all topics has default only once it has records", async () => {
+  await using server = await startTestServer();
+  using client = await KafkaClient.open(server.kafka);
+  const names = async (): Promise<unknown[]> =>
+    (await client.ask(METADATA, 12, { topics: null })).topics.map(({ name }) => name);
+  assert.deepEqual(await names(), []);
+  await server.agent.commitLog.append({ value: null }, {});
+  assert.deepEqual(await names(), ["default"]);
+});
+
 test("CreateTopics gets the defaults for what it does not state", async () => {
   await using server = await startTestServer({ settings });
   using client = await KafkaClient.open(server.kafka);

@@ -109,7 +109,7 @@ test("a fetch whose next batch does not fit is answered, or waits without readin
   using client = await withBatches(server, [[1e5, 9e5]]);
   assert.deepEqual(await fetched(client, fetchOf(1, MiB, { minBytes: 5e5, maxBytes: 5e5 })), [1]);
   assert.deepEqual(await fetched(client, fetchOf(1, 5e5, { minBytes: 5e5 })), [1]);
-  const reads = t.mock.method(server.agent.commitLog, "readCached");
+  const reads = t.mock.method(server.agent.replica, "readCached");
   assert.deepEqual(await fetched(client, fetchOf(1, 5e5, { minBytes: MiB, maxWaitMs: 200 })), [1]);
   assert.equal(reads.mock.callCount(), 2);
 });

@@ -64,6 +64,7 @@ export const SIM_MAY_IMPORT: readonly string[] = [
  */
 export const SIM_ENTERS: ReadonlySet<string> = new Set([
   "src/agent/cluster/cluster.ts",
+  "src/agent/commit-log.ts",
   "src/agent/data-log.ts",
   "src/agent/cluster/forwarding.ts",
   "src/agent/ports.ts",

@@ -26,7 +26,7 @@ import type { ProglogError } from "../../src/base/index.ts";
 import { GrpcServer } from "../../src/grpc/index.ts";
 import type { GrpcServerOptions } from "../../src/grpc/index.ts";
 import { Tails } from "../../src/service/index.ts";
-import type { CommitLog } from "../../src/service/index.ts";
+import type { Topics } from "../../src/service/index.ts";
 import { startTelemetry } from "../../src/telemetry/index.ts";
 import type { Telemetry } from "../../src/telemetry/index.ts";
 import { MemoryCommitLog } from "./memory-commit-log.ts";
@@ -81,13 +81,13 @@ export class LogServer implements AsyncDisposable {
   readonly #clients: LogClient[] = [];
   readonly #telemetry = debugTelemetry();
 
-  private constructor(log: CommitLog, options: Omit<GrpcServerOptions, "tails">) {
+  private constructor(log: Topics, options: Omit<GrpcServerOptions, "tails">) {
     this.tails = new Tails(log);
     this.grpc = new GrpcServer({ calls: this.#telemetry?.observer, ...options, tails: this.tails });
   }
 
   static async start(
-    log: CommitLog,
+    log: Topics,
     options: Omit<GrpcServerOptions, "tails"> = {},
   ): Promise<LogServer> {
     const server = new LogServer(log, options);

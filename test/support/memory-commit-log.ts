@@ -1,10 +1,13 @@
 import {
-  batchEndOffset,
   BatchBuilder,
+  batchEndOffset,
   checkRecord,
+  DEFAULT_TOPIC,
+  DEFAULT_TOPIC_ID,
   ProglogError,
   readBatchHeader,
   stampBatch,
+  unknownTopic,
   validateBatch,
 } from "../../src/base/index.ts";
 import type {
@@ -13,9 +16,12 @@ import type {
   ProducerIdentity,
   RecordInput,
   ServersInfo,
+  TopicPartition,
+  TopicState,
 } from "../../src/base/index.ts";
 import { inflateBounded } from "../../src/compression/index.ts";
-import type { CommitLog } from "../../src/service/commit-log.ts";
+import { TopicTable } from "../../src/log/index.ts";
+import type { PartitionReader, Topics } from "../../src/service/index.ts";
 
 export interface MemoryCommitLogOptions {
   /** False: entries are committed only by `commit()`. */
@@ -25,20 +31,36 @@ export interface MemoryCommitLogOptions {
   readonly now?: () => number;
 }
 
+const DEFAULT: TopicState = {
+  id: DEFAULT_TOPIC_ID,
+  name: DEFAULT_TOPIC,
+  settings: {},
+  partitionCount: 1,
+};
+
 interface Proposal {
   readonly batch: Uint8Array;
   readonly answers: { resolve: (answer: AppendAnswer) => void; timestampMs: number }[];
 }
 
 /**
- * A commit log in memory, for tests and measurements of the services. It has real batches, group
+ * The topic `default` in memory, for tests and measurements of the services. It has real batches, group
  * commit (single records of one turn share a batch), offsets assigned at the commit, and rejections
  * before a proposal. It has no disk and ignores producers' stamps.
  */
-export class MemoryCommitLog implements CommitLog {
-  readonly name = "default";
+export class MemoryCommitLog implements Topics {
+  readonly listed: Topics["listed"] = new TopicTable();
+  readonly isLeading = true;
+  readonly reclaimStatus: Topics["reclaimStatus"] = {
+    reclaimableBytes: 0,
+    reclaimedBytes: 0,
+    pendingErasures: 0,
+  };
+  /** It calls the methods of this log, which tests can replace. */
+  readonly reader: PartitionReader = readerOf(this);
   readonly term = 1;
   lowestOffset = 0;
+  erasures = 0;
   /** The address of the leader, which clients follow. `LogServer` sets its own. */
   rpcAddress = "127.0.0.1:1";
   /** Called before each proposal. Throw to reject it. */
@@ -70,6 +92,22 @@ export class MemoryCommitLog implements CommitLog {
   /** The number of commit listeners. */
   get listeners(): number {
     return this.#listeners.size;
+  }
+
+  named(name: string): TopicState | undefined {
+    return name === DEFAULT.name ? DEFAULT : undefined;
+  }
+
+  withId(id: number): TopicState | undefined {
+    return id === DEFAULT.id ? DEFAULT : undefined;
+  }
+
+  partition({ topic, partition }: TopicPartition): PartitionReader | undefined {
+    return topic === DEFAULT.name && partition === 0 ? this.reader : undefined;
+  }
+
+  appendAll(): Promise<never> {
+    return Promise.reject(new ProglogError("UNKNOWN_LOG", "this log has no topics"));
   }
 
   append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
@@ -170,7 +208,8 @@ export class MemoryCommitLog implements CommitLog {
     return (this.#options.now ?? Date.now)();
   }
 
-  #admit({ expectedOffset }: AppendOptions): void {
+  #admit({ to, expectedOffset }: AppendOptions): void {
+    if (to !== undefined && this.partition(to) === undefined) throw unknownTopic(to.topic);
     this.onPropose?.();
     if (expectedOffset === undefined) return;
     const pending = this.#proposals.reduce((sum, { batch }) => sum + recordCount(batch), 0);
@@ -228,6 +267,27 @@ export class MemoryCommitLog implements CommitLog {
     }
     return batches;
   }
+}
+
+function readerOf(log: MemoryCommitLog): PartitionReader {
+  return {
+    topic: DEFAULT.name,
+    topicId: DEFAULT.id,
+    partition: 0,
+    get lowestOffset() {
+      return log.lowestOffset;
+    },
+    get highWatermark() {
+      return log.highWatermark;
+    },
+    get erasures() {
+      return log.erasures;
+    },
+    read: (offset, maxBytes) => log.read(offset, maxBytes),
+    readCached: (offset, maxBytes) => log.readCached(offset, maxBytes),
+    offsetAtTime: (timestampMs) => log.offsetAtTime(timestampMs),
+    onCommit: (listener) => log.onCommit(listener),
+  };
 }
 
 function recordCount(batch: Uint8Array): number {

@@ -7,17 +7,12 @@ import type {
   ControlResponse,
   RetentionSettings,
 } from "../../api/index.ts";
-import {
-  DEFAULT_TOPIC,
-  membersOf,
-  ProglogError,
-  retentionOf,
-  systemClock,
-  unknownPartition,
-} from "../../base/index.ts";
-import type { Clock, ConfigurationMember, Observer } from "../../base/index.ts";
+import { membersOf, ProglogError, retentionOf, systemClock } from "../../base/index.ts";
+import type { Clock, ConfigurationMember, Observer, TopicPartition } from "../../base/index.ts";
+import { partitionNamed } from "../../log/index.ts";
+import { leaderTarget } from "../../replica/index.ts";
 import type { PeerDescription, Replica, ServerDescription } from "../../replica/index.ts";
-import { permissionOfMethod } from "../../service/index.ts";
+import { partitionIn, permissionOfMethod } from "../../service/index.ts";
 import type {
   CallAccess,
   Caller,
@@ -168,8 +163,8 @@ export class AgentControl implements ClusterControl {
     request: ControlRequest<Name>,
     access: CallAccess | undefined,
   ): Promise<ControlResponse<Name>> {
-    // A leader of 0.2.0 would delete the records of partition 0.
-    checkPartitionOfDefault(request);
+    // This throws for other partitions of `default`: a leader of 0.2.0 would use partition 0.
+    partitionOf(request);
     const { topicsRefusal } = this.#deps.replica;
     const { scope, encodeRequest, decodeResponse } = CONTROL_METHODS[name];
     const isOfTopics = scope === "topic" || topicOf(request) !== undefined;
@@ -226,7 +221,8 @@ export class AgentControl implements ClusterControl {
     access?: CallAccess,
   ): Promise<ControlResponse<Name>> {
     const { replica, observer } = this.#deps;
-    checkPartitionOfDefault(request);
+    // A wrong partition of `default` is refused before the wait and the log line.
+    partitionOf(request);
     if (name !== "GetStatus") {
       // A new leader can decide as soon as it has committed an entry.
       await changeOrTimeout(replica, () => replica.isLeading || !replica.decides, this.#clock);
@@ -434,20 +430,18 @@ export class AgentControl implements ClusterControl {
     request: ControlRequest<"DeleteBefore">,
   ): Promise<ControlResponse<"DeleteBefore">> {
     const { replica } = this.#deps;
-    const { offset, partition = 0 } = request;
-    const topic = topicOf(request);
-    if (topic !== undefined) {
-      await replica.removeBefore({ topic, partition }, offset);
-      return { lowest: replica.recordsAt({ topic, partition })?.lowestOffset ?? offset };
-    }
-    await replica.deleteBefore(offset);
-    return { lowest: replica.lowestOffset };
+    const of = partitionOf(request);
+    await replica.removeBefore(of, request.offset);
+    // The topic may have been deleted meanwhile.
+    const id = partitionNamed(replica.topicTable, of);
+    return {
+      lowest: id === undefined ? request.offset : replica.partitions.recordsOf(id).lowestOffset,
+    };
   }
 
   async #erase(request: ControlRequest<"EraseRecords">): Promise<ControlResponse<"EraseRecords">> {
-    const { partition = 0, from, to = from + 1 } = request;
-    const topic = topicOf(request) ?? DEFAULT_TOPIC;
-    await this.#deps.replica.eraseRecords({ topic, partition }, { from, to });
+    const { from, to = from + 1 } = request;
+    await this.#deps.replica.eraseRecords(partitionOf(request), { from, to });
     return {};
   }
 
@@ -459,15 +453,14 @@ export class AgentControl implements ClusterControl {
   }
 }
 
-/** The topic that a request names; undefined for `default`. */
+/** The topic in `log`; undefined for `default`, which has its own retention and is older than topics. */
 function topicOf({ log = "" }: CommonFields): string | undefined {
-  return log === "" || log === DEFAULT_TOPIC ? undefined : log;
+  return leaderTarget(partitionIn({ log }))?.topic;
 }
 
-/** Throws `UNKNOWN_LOG` if a request names a partition of `default` other than its only one. */
-function checkPartitionOfDefault(request: CommonFields): void {
-  const { topic = topicOf(request) ?? DEFAULT_TOPIC, partition = 0 } = request;
-  if (topic === DEFAULT_TOPIC && partition !== 0) throw unknownPartition({ topic, partition }, 1);
+/** Throws like `partitionIn`. */
+function partitionOf({ log = "", topic = log, partition }: CommonFields): TopicPartition {
+  return partitionIn({ log: topic, partition });
 }
 
 function unknownMember(name: string): ProglogError {

@@ -55,10 +55,9 @@ export async function importLog(
       "the target of the import is missing or not unique: set either --data-dir or --address",
     );
   }
-  if (options.topic === DEFAULT_TOPIC && options.partition !== 0) {
-    throw unknownPartition(options, 1);
-  }
-  if (address !== undefined && options.topic !== DEFAULT_TOPIC) {
+  const isTopic = options.topic !== DEFAULT_TOPIC;
+  if (!isTopic && options.partition !== 0) throw unknownPartition(options, 1);
+  if (address !== undefined && isTopic) {
     const text = "--topic needs --data-dir: only the topic default can be imported to --address";
     throw new ProglogError("CONFIGURATION", text);
   }
@@ -66,11 +65,10 @@ export async function importLog(
   const name = isStandardInput ? "standard input" : typedPath(file);
   const source = isStandardInput ? context.stdin() : createReadStream(name);
   const chunks = readable(addAbortSignal(context.signal, source) as AsyncIterable<Buffer>, name);
-  const isTopic = options.topic !== DEFAULT_TOPIC;
   const records =
     options.format === "ndjson" ? jsonRecords(chunks, name, isTopic) : batchRecords(chunks);
   if (address !== undefined) await intoServer(context, records, address, options);
-  else if (dataDir !== undefined) await intoDirectory(context, records, dataDir, options);
+  else if (dataDir !== undefined) await intoDirectory(context, records, dataDir, options, isTopic);
   return undefined;
 }
 
@@ -102,8 +100,9 @@ async function intoDirectory(
   records: AsyncIterable<RecordInput>,
   dataDir: string,
   { topic, partition }: TopicPartition,
+  takesOversized: boolean,
 ): Promise<void> {
-  const to = topic === DEFAULT_TOPIC ? {} : { to: { topic, partition, create: true } };
+  const to = { to: { topic, partition, create: true } };
   await using data = await openOffline(context, dataDir, "append");
   refuseShared(data, dataDir);
   const noAddress = { rpcAddress: "", httpAddress: "", fsyncRelaxed: false };
@@ -125,7 +124,7 @@ async function intoDirectory(
     },
     send: async (record) => {
       const place = `record ${appended + builder.count + 1} of the input`;
-      const oversized = topic === DEFAULT_TOPIC ? undefined : oversizedBatch(record, place);
+      const oversized = takesOversized ? oversizedBatch(record, place) : undefined;
       if (oversized !== undefined) {
         await append();
         await replica.appendBatch(oversized, to);

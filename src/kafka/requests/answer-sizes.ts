@@ -17,7 +17,7 @@ import type {
   OFFSET_FETCH,
 } from "../messages/index.ts";
 import { TOPIC_CONFIGS } from "../topic-configs.ts";
-import { sumEach, topicNamed } from "./elements.ts";
+import { sumEach } from "./elements.ts";
 
 /** An object with a few numbers, its place in a list, and its encoding. */
 const ROW_BYTES = 160;
@@ -55,14 +55,14 @@ export function describeLogDirs(
 
 function allTopics(call: KafkaCall): Promise<number> {
   return sumEach(
-    call.log.topics(),
-    ({ name, partitions }) =>
-      limits.kafkaElementBytes + name.length + ROW_BYTES * partitions.length,
+    call.topics.listed.all,
+    ({ name, partitionCount }) =>
+      limits.kafkaElementBytes + name.length + ROW_BYTES * partitionCount,
   );
 }
 
 function partitionsOf(call: KafkaCall, name: string | undefined): number {
-  return name === undefined ? 0 : ROW_BYTES * (topicNamed(call, name)?.partitions.length ?? 0);
+  return name === undefined ? 0 : ROW_BYTES * (call.topics.named(name)?.partitionCount ?? 0);
 }
 
 export function describeConfigs({ resources }: RequestOf<typeof DESCRIBE_CONFIGS>): number {

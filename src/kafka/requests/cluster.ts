@@ -8,7 +8,7 @@ import type {
   DESCRIBE_CLUSTER,
   DESCRIBE_LOG_DIRS,
 } from "../messages/index.ts";
-import { answerEach, topicNamed } from "./elements.ts";
+import { answerEach } from "./elements.ts";
 import { clusterOperations } from "./operations.ts";
 
 const ENDPOINT = { brokers: 1, controllers: 2 } as const;
@@ -53,9 +53,9 @@ export async function describeLogDirs(
     if (lists === undefined) asked.set(topic, [partitions]);
     else lists.push(partitions);
   }
-  const names = topics !== null ? asked.keys() : Array.from(call.log.topics(), ({ name }) => name);
+  const names = topics !== null ? asked.keys() : [...call.topics.listed.names];
   const described = await answerEach(names, (name) => {
-    const topic = topicNamed(call, name);
+    const topic = call.topics.listed.named(name);
     if (topic === undefined || access?.allows(name) === false) return [];
     const sizes = topic.partitions.map(({ appendedBytes, removedBytes }, partitionIndex) => ({
       partitionIndex,

@@ -1,10 +1,4 @@
-import {
-  DEFAULT_TOPIC,
-  isTopicName,
-  settingItems,
-  settingOf,
-  unknownTopic,
-} from "../../base/index.ts";
+import { isTopicName, settingItems, settingOf, unknownTopic } from "../../base/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
@@ -16,7 +10,7 @@ import type {
   INCREMENTAL_ALTER_CONFIGS,
 } from "../messages/index.ts";
 import { inSyncMin, isListConfig, TOPIC_CONFIGS } from "../topic-configs.ts";
-import { ANSWER_ELEMENTS_MAX, answerEach, topicNamed, withoutRepeats } from "./elements.ts";
+import { ANSWER_ELEMENTS_MAX, answerEach, withoutRepeats } from "./elements.ts";
 import {
   attemptEach,
   checkMayChange,
@@ -77,15 +71,15 @@ export async function describeConfigs(
     if (!isTopicName(resourceName)) {
       return refuse(KAFKA_ERROR.invalidTopic, "a topic cannot have this name");
     }
-    const topic = topicNamed(call, resourceName);
-    if (topic === undefined && resourceName !== DEFAULT_TOPIC) {
+    const topic = call.topics.named(resourceName);
+    if (topic === undefined) {
       return refuse(KAFKA_ERROR.unknownTopicOrPartition, "there is no such topic");
     }
     if (shown.isFull) {
       const text = `an answer has at most ${ANSWER_ELEMENTS_MAX} settings: ask for fewer topics at once`;
       return refuse(KAFKA_ERROR.policyViolation, text);
     }
-    const configs = topicConfigs(topic?.settings ?? {}, votersCount);
+    const configs = topicConfigs(topic.settings, votersCount);
     return answer(includeSynonyms ? configs : configs.map((one) => ({ ...one, synonyms: [] })));
   });
   return { results };
@@ -229,8 +223,8 @@ async function alterEach<Asked extends Resource>(
       throw refusal(KAFKA_ERROR.invalidRequest, text);
     }
     checkMayChange(call, name);
-    if (call.known(name, 0) === undefined) throw unknownTopic(name);
-    const present = topicNamed(call, name)?.settings ?? {};
+    const present = call.topics.named(name)?.settings;
+    if (present === undefined) throw unknownTopic(name);
     const changed = change(resource, present);
     // The log takes the removal of an empty list for that list, so the default is set instead.
     const isReset = present["cleanup.policy"] === "" && changed["cleanup.policy"] === null;
@@ -241,7 +235,7 @@ async function alterEach<Asked extends Resource>(
     if (!validateOnly) {
       const request = { name, partitions: 0, settings: settingsForLog(settings) };
       await call.services.control.ask("SetTopic", request);
-      await call.log.readBarrier(call.ending);
+      await call.topics.readBarrier(call.ending);
     }
     return {};
   });

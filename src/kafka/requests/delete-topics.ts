@@ -35,7 +35,7 @@ export async function deleteTopics(
     if (!isTopicName(name)) throw unknownTopic(name);
     const topicId = call.topicId(name);
     // The topic may be deleted and created again before the leader decides.
-    const topicEpoch = topic.name === null ? call.known(name, 0)?.topicEpoch : undefined;
+    const topicEpoch = topic.name === null ? call.topics.named(name)?.id : undefined;
     await call.services.control.ask("DeleteTopic", { name, topicEpoch });
     return { deleted: { name, topicId } };
   });
@@ -70,7 +70,7 @@ function nameOf(topicId: string, call: KafkaCall, isCurrent: boolean): string {
 
 /** Resolves to whether this server has all changes that were committed before. */
 function catchUp(call: KafkaCall): Promise<boolean> {
-  return call.log.readBarrier(call.ending).then(
+  return call.topics.readBarrier(call.ending).then(
     () => true,
     () => false,
   );

@@ -50,6 +50,7 @@ class CountedLog {
   #lookups = 0;
   /** The most lookups in one turn. */
   busiest = 0;
+  readonly isLeading = true;
 
   constructor(isKnown: boolean) {
     this.#isKnown = isKnown;
@@ -62,17 +63,27 @@ class CountedLog {
 
   partition(): object | undefined {
     this.#count(1);
-    return this.#isKnown ? { topicEpoch: 7 } : undefined;
+    return this.#isKnown ? { topicId: 7 } : undefined;
   }
 
-  topicWithId(id: number): object {
-    return { id, name: "known", settings: {}, partitions: [{}] };
+  named(): object | undefined {
+    this.#count(1);
+    return this.#isKnown ? this.withId(7) : undefined;
+  }
+
+  withId(id: number): object {
+    return { id, name: "known", settings: {}, partitionCount: 1, partitions: [{}] };
   }
 
   /** Reads all topics, of which there can be as many as elements in a request. */
-  topics(): readonly object[] {
+  #all(): readonly object[] {
     this.#count(COUNT);
     return [];
+  }
+
+  get listed(): object {
+    const all = { [Symbol.iterator]: () => this.#all().values() };
+    return { all, names: all, named: () => this.named() };
   }
 
   readBarrier(): Promise<void> {
@@ -98,7 +109,7 @@ async function ask<T extends ApiTable>(
   const refusalToRead = () => Promise.resolve(undefined);
   const coordinator = { table, handle, describe: describeGroup, refusalToRead };
   const services = {
-    log,
+    topics: log,
     name: "a",
     addressOf: () => ({ host: "a", port: 1 }),
     coordinator,

@@ -1,6 +1,4 @@
 /** What requests about many topics, partitions or groups share. */
-import type { TopicState } from "../../service/index.ts";
-import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
 import { ownTurn } from "../long-steps.ts";
 
@@ -94,10 +92,4 @@ export function withoutRepeats<Element>(
     if (!firsts.has(name)) firsts.set(name, element);
   }
   return [...firsts.values()];
-}
-
-/** A topic besides `default`; undefined if this server does not know it. */
-export function topicNamed(call: KafkaCall, name: string): TopicState | undefined {
-  const id = call.known(name, 0)?.topicEpoch;
-  return id === undefined ? undefined : call.log.topicWithId(id);
 }

@@ -1,5 +1,5 @@
 import { batchEndOffset, ProglogError } from "../../base/index.ts";
-import type { CommitLog, CallAccess } from "../../service/index.ts";
+import type { CallAccess, PartitionReader } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
@@ -92,7 +92,7 @@ class Reads {
 
   static async open(request: Request, call: KafkaCall): Promise<Reads> {
     const access = call.access();
-    const { term } = call.log.servers();
+    const { term } = call.topics.servers();
     const asked = request.topics.map(({ topicId, partitions, ...named }) => {
       const topic = call.version < TOPIC_IDS_SINCE ? named.topic : call.topicWithId(topicId);
       return { topic, topicId, partitions };
@@ -224,7 +224,7 @@ function errorOf({ currentLeaderEpoch, fetchOffset }: Asked, term: number): numb
 /** What one request reads of one partition. */
 class Read {
   readonly #partition: number;
-  readonly #log: CommitLog | undefined;
+  readonly #log: PartitionReader | undefined;
   readonly #bytesMax: number;
   readonly #batches: Uint8Array[] = [];
   #next: number;
@@ -234,7 +234,7 @@ class Read {
   #bytes = 0;
   errorCode: number;
 
-  constructor(asked: Asked, log: CommitLog | undefined, errorCode: number) {
+  constructor(asked: Asked, log: PartitionReader | undefined, errorCode: number) {
     this.#partition = asked.partition;
     this.#log = log;
     this.#next = asked.fetchOffset;
@@ -261,9 +261,9 @@ class Read {
   }
 
   /** Undefined if the topic was deleted. */
-  get #ends(): Pick<CommitLog, "highWatermark" | "lowestOffset"> | undefined {
+  get #ends(): Pick<PartitionReader, "highWatermark" | "lowestOffset"> | undefined {
     try {
-      const { highWatermark, lowestOffset } = this.#log as CommitLog;
+      const { highWatermark, lowestOffset } = this.#log as PartitionReader;
       return { highWatermark, lowestOffset };
     } catch {
       return undefined;
@@ -276,7 +276,7 @@ class Read {
     room: RequestRoom,
     signal: AbortSignal,
   ): Promise<readonly Uint8Array[]> {
-    const log = this.#log as CommitLog;
+    const log = this.#log as PartitionReader;
     const wanted = Math.max(1, bytesMax);
     try {
       return (

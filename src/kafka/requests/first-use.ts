@@ -10,7 +10,7 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
   if (call.connection.hasEnded) return;
   const access = call.access("Produce");
   const isMissing = (name: string): boolean =>
-    call.known(name, 0) === undefined &&
+    call.topics.named(name) === undefined &&
     isTopicName(name) &&
     // Kafka's tools create these themselves, with settings that they depend on.
     !name.startsWith("_") &&
@@ -22,7 +22,7 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
   });
   if (!wereMissing.includes(true)) return;
   // Another server may have decided, and this one may not have the entry yet.
-  await call.log.readBarrier(call.ending).catch(() => undefined);
+  await call.topics.readBarrier(call.ending).catch(() => undefined);
 }
 
 async function create(name: string, call: KafkaCall): Promise<void> {
@@ -53,11 +53,11 @@ async function create(name: string, call: KafkaCall): Promise<void> {
  * Creates a topic by an append for an offset that it cannot have, which fails with `OFFSET_MISMATCH`. An
  * append tells the leader to which subject's share the topic counts, and may use the reserve.
  */
-async function createByAppend(topic: string, { log, origin }: KafkaCall): Promise<void> {
+async function createByAppend(topic: string, { topics, origin }: KafkaCall): Promise<void> {
   const to = { topic, partition: 0, create: true };
   const batch = encodeBatch([{ value: null }], { nowMs: 0 });
   try {
-    await log.appendAll([{ to, batch, expectedOffset: Number.MAX_SAFE_INTEGER }], { origin });
+    await topics.appendAll([{ to, batch, expectedOffset: Number.MAX_SAFE_INTEGER }], { origin });
   } catch (error) {
     if (ProglogError.from(error).code !== "OFFSET_MISMATCH") throw error;
   }

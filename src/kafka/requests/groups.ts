@@ -1,6 +1,5 @@
 import { randomUUID } from "node:crypto";
-import { DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
-import { DEFAULT_TOPIC_ID } from "../../coordinator/index.ts";
+import { ProglogError } from "../../base/index.ts";
 import type { Coordinator } from "../../coordinator/index.ts";
 import { GROUP_ERROR } from "../../groups/index.ts";
 import type { GroupTable, ListedGroup, NamedPartition } from "../../groups/index.ts";
@@ -276,9 +275,8 @@ function withErrors(topics: readonly AskedTopic[], errorCodes: readonly number[]
 
 function partitionOf(call: KafkaCall, key: TopicKey, partition: number): NamedPartition {
   const topic = nameOf(call, key);
-  const log = topic === undefined ? undefined : call.known(topic, partition);
-  const topicId = topic === DEFAULT_TOPIC ? DEFAULT_TOPIC_ID : log?.topicEpoch;
-  return { topicId: log === undefined ? undefined : topicId, partition };
+  const log = topic === undefined ? undefined : call.topics.partition({ topic, partition });
+  return { topicId: log?.topicId, partition };
 }
 
 type FetchedTopics = readonly {
@@ -308,7 +306,7 @@ export async function offsetFetch(
   const asked = isSingle ? [{ groupId, topics }] : mergedById(groups);
   checkPartitionsCount(asked);
   // A former leader does not have the latest commits.
-  const errorCode = await call.log.readBarrier(call.ending).then(
+  const errorCode = await call.topics.readBarrier(call.ending).then(
     () => refusalOf(call),
     () => KAFKA_ERROR.notCoordinator,
   );
@@ -435,7 +433,7 @@ function storedTopics(
     else partitions.push(partition);
   }
   return Array.from(byId, ([id, partitionIndexes]) => {
-    const name = id === DEFAULT_TOPIC_ID ? DEFAULT_TOPIC : call.log.topicWithId(id)?.name;
+    const name = call.topics.withId(id)?.name;
     const isShown = name !== undefined && access?.allows(name) !== false;
     if (!isShown) return [];
     const topicId = call.version < TOPIC_IDS_SINCE ? undefined : call.topicIdOf(id);
@@ -522,6 +520,6 @@ async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
 function refusalOf(call: KafkaCall): number {
   const { coordinator }: { readonly coordinator: Coordinator } = call;
   if (!call.isAllowedSomewhere) return KAFKA_ERROR.groupDenied;
-  if (!call.isLeading) return KAFKA_ERROR.notCoordinator;
+  if (!call.topics.isLeading) return KAFKA_ERROR.notCoordinator;
   return coordinator.table === undefined ? KAFKA_ERROR.coordinatorLoading : KAFKA_ERROR.none;
 }

@@ -1,5 +1,7 @@
-import { DEFAULT_TOPIC, GROUPS_TOPIC, isTopicName } from "../../base/index.ts";
-import { NO_TOPIC_ID } from "../../service/index.ts";
+import { DEFAULT_TARGET, DEFAULT_TOPIC, GROUPS_TOPIC, isTopicName } from "../../base/index.ts";
+import type { TopicState } from "../../base/index.ts";
+import { findPartition, NO_TOPIC_ID } from "../../service/index.ts";
+import type { Topics } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import type { Brokers } from "../brokers.ts";
@@ -7,7 +9,7 @@ import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { METADATA } from "../messages/index.ts";
-import { answerEach, topicNamed } from "./elements.ts";
+import { answerEach } from "./elements.ts";
 import { createMissing } from "./first-use.ts";
 import { clusterOperations, topicOperations } from "./operations.ts";
 
@@ -92,35 +94,39 @@ function named(names: ReadonlySet<string>, call: KafkaCall, brokers: Brokers): P
     });
     if (!isTopicName(name)) return refuse(KAFKA_ERROR.invalidTopic);
     if (access !== undefined && !isAllowed(access, name)) return refuse(KAFKA_ERROR.topicDenied);
-    const count = name === DEFAULT_TOPIC ? 1 : topicNamed(call, name)?.partitions.length;
-    if (count === undefined) return refuse(KAFKA_ERROR.unknownTopicOrPartition);
-    return topicOf(name, call.topicId(name), { count, brokers });
+    const topic = call.topics.named(name);
+    if (topic === undefined) return refuse(KAFKA_ERROR.unknownTopicOrPartition);
+    return topicOf(topic, call, brokers);
   });
 }
 
 async function allTopics(call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
   const access = call.access();
-  const all = [...call.log.topics()].map(({ name, partitions }) => ({
-    name,
-    count: partitions.length,
-  }));
-  // Programs delete all topics that they get, and these two cannot be deleted by Kafka's clients.
-  const topics = all.filter(({ name }) => name !== GROUPS_TOPIC);
-  if (call.log.highWatermark > 0) topics.unshift({ name: DEFAULT_TOPIC, count: 1 });
-  const allowed = await answerEach(topics, ({ name, count }) =>
-    access?.allows(name) === false ? [] : [topicOf(name, call.topicId(name), { count, brokers })],
+  const allowed = await answerEach(shownTopics(call.topics), (topic) =>
+    access?.allows(topic.name) === false ? [] : [topicOf(topic, call, brokers)],
   );
   return allowed.flat();
 }
 
+/**
+ * Programs delete all topics that they get, and Kafka's clients can delete neither the topic of the
+ * groups nor `default`. So the list has `default` only once it has records.
+ */
+function shownTopics(topics: Topics): TopicState[] {
+  const shown: TopicState[] = [...topics.listed.all].filter(({ name }) => name !== GROUPS_TOPIC);
+  const own = topics.named(DEFAULT_TOPIC);
+  const hasRecords = findPartition(topics, DEFAULT_TARGET).highWatermark > 0;
+  return own !== undefined && hasRecords ? [own, ...shown] : shown;
+}
+
 function topicOf(
-  name: string,
-  topicId: string,
-  { count, brokers }: { readonly count: number; readonly brokers: Brokers },
+  { id, name, partitionCount }: TopicState,
+  call: KafkaCall,
+  brokers: Brokers,
 ): Topic {
   const { leaderId, term, voters } = brokers;
   const errorCode = leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.none;
-  const partitions = Array.from({ length: count }, (_, partitionIndex) => ({
+  const partitions = Array.from({ length: partitionCount }, (_, partitionIndex) => ({
     errorCode,
     partitionIndex,
     leaderId,
@@ -129,5 +135,5 @@ function topicOf(
     isrNodes: voters,
   }));
   const isInternal = name === GROUPS_TOPIC;
-  return { errorCode: KAFKA_ERROR.none, name, topicId, isInternal, partitions };
+  return { errorCode: KAFKA_ERROR.none, name, topicId: call.topicIdOf(id), isInternal, partitions };
 }

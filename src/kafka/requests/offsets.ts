@@ -1,6 +1,6 @@
 import { ProglogError } from "../../base/index.ts";
 import { firstAtTime, newestRecord, SEARCH_MEMORY_BYTES } from "../../service/index.ts";
-import type { CommitLog, TimedOffset } from "../../service/index.ts";
+import type { PartitionReader, TimedOffset } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
@@ -13,7 +13,7 @@ const NO_EPOCH = -1;
 const NO_TIME = -1;
 const NOTHING: TimedOffset = { offset: -1, timestamp: NO_TIME };
 
-type Find = (log: CommitLog, call: KafkaCall) => TimedOffset | Promise<TimedOffset>;
+type Find = (log: PartitionReader, call: KafkaCall) => TimedOffset | Promise<TimedOffset>;
 
 const start: Find = (log) => ({ offset: log.lowestOffset, timestamp: NO_TIME });
 
@@ -36,7 +36,7 @@ export async function listOffsets(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_OFFSETS>> {
   const access = call.access();
-  const { term } = call.log.servers();
+  const { term } = call.topics.servers();
   const answers = await answerPartitions(topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
     const log = call.partition(name, partitionIndex, access);
@@ -77,7 +77,7 @@ export async function offsetForLeaderEpoch(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof OFFSET_FOR_LEADER_EPOCH>> {
   const access = call.access();
-  const { term } = call.log.servers();
+  const { term } = call.topics.servers();
   const answers = await answerPartitions(topics, (asked, { topic }) => {
     const { partition, currentLeaderEpoch, leaderEpoch } = asked;
     const log = call.partition(topic, partition, access);

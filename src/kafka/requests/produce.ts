@@ -12,7 +12,7 @@ import {
   readBatchHeader,
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
-import type { CommitLog, CallAccess } from "../../service/index.ts";
+import type { CallAccess, PartitionReader } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
@@ -84,7 +84,7 @@ function partitionOf(
   topic: string | undefined,
   index: number,
   access: CallAccess | undefined,
-): CommitLog | number {
+): PartitionReader | number {
   if (topic === undefined) return KAFKA_ERROR.unknownTopicId;
   return topic === GROUPS_TOPIC ? KAFKA_ERROR.invalidTopic : call.partition(topic, index, access);
 }
@@ -104,7 +104,7 @@ interface PartitionRecords {
 /** `log` can also be the error code for the client. */
 async function append(
   call: KafkaCall,
-  log: CommitLog | number,
+  log: PartitionReader | number,
   { topic, index, records, timeout }: PartitionRecords,
 ): Promise<PartitionAnswer> {
   const batch = records ?? new Uint8Array();
@@ -119,11 +119,10 @@ async function append(
   try {
     if (typeof log === "number") throw refusalWith(log);
     checkSize(batch, settingsOf(call, log));
-    const to = log === call.log ? undefined : { topic, partition: index };
     const { origin } = call;
     const adoptsProducer = refusal === undefined;
-    const options = { to, stream, origin, adoptsProducer, signal: timeout };
-    const { baseOffset, timestampMs } = await call.log.appendBatch(batch, options);
+    const options = { to: log, stream, origin, adoptsProducer, signal: timeout };
+    const { baseOffset, timestampMs } = await call.topics.appendBatch(batch, options);
     order.end(partition, header, stream);
     const { lowestOffset: logStartOffset } = log;
     const logAppendTimeMs = hasAppendTimes(settingsOf(call, log)) ? timestampMs : -1;
@@ -138,8 +137,8 @@ async function append(
   }
 }
 
-function settingsOf(call: KafkaCall, { topicEpoch }: CommitLog): TopicSettings {
-  return (topicEpoch === undefined ? undefined : call.log.topicWithId(topicEpoch))?.settings ?? {};
+function settingsOf(call: KafkaCall, { topicId }: PartitionReader): TopicSettings {
+  return call.topics.withId(topicId)?.settings ?? {};
 }
 
 /** Clients split a batch after this error, and log its cause. The log has a limit of its own. */
@@ -221,7 +220,7 @@ export async function initProducerId(
   }
   if (!call.isAllowedSomewhere) return refuse(KAFKA_ERROR.clusterDenied);
   try {
-    const { id, epoch } = await call.log.createProducer("", call.ending, call.origin);
+    const { id, epoch } = await call.topics.createProducer("", call.ending, call.origin);
     return { errorCode: KAFKA_ERROR.none, producerId: id, producerEpoch: epoch };
   } catch {
     // Clients ask again after this error.

@@ -10,7 +10,7 @@ import type { KafkaCall } from "../call.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
 import type { CREATE_PARTITIONS, CREATE_TOPICS, DELETE_RECORDS } from "../messages/index.ts";
 import { ShownSettings, topicConfigs } from "./configs.ts";
-import { answerEach, answerPartitions, topicNamed } from "./elements.ts";
+import { answerEach, answerPartitions } from "./elements.ts";
 import {
   attemptEach,
   checkAs,
@@ -41,7 +41,7 @@ export async function createTopics(
     checkMayChange(call, name);
     checkAs(KAFKA_ERROR.invalidTopic, () => checkTopicName(name));
     // Before the other checks: a program that creates its topics at each start ignores only this error.
-    if (call.known(name, 0) !== undefined) {
+    if (call.topics.named(name) !== undefined) {
       throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`);
     }
     const partitions = partitionsOf(topic, voters, newTopics.partitions);
@@ -62,7 +62,7 @@ export async function createTopics(
   });
   if (validateOnly) return { topics: created };
   // The client may ask this server for the topics next.
-  await call.log.readBarrier(call.ending).catch(() => undefined);
+  await call.topics.readBarrier(call.ending).catch(() => undefined);
   return {
     topics: await answerEach(created, (topic) =>
       topic.errorCode === KAFKA_ERROR.none
@@ -113,9 +113,9 @@ export async function createPartitions(
 ): Promise<ResponseOf<typeof CREATE_PARTITIONS>> {
   const results = await attemptEach(call, topics, async ({ name, count, assignments }) => {
     checkMayChange(call, name);
-    if (call.known(name, 0) === undefined) throw unknownTopic(name);
+    if (call.topics.named(name) === undefined) throw unknownTopic(name);
     checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(count));
-    if (call.known(name, count - 1) !== undefined) {
+    if (call.topics.partition({ topic: name, partition: count - 1 }) !== undefined) {
       const text = `the topic "${name}" already has ${count} or more partitions`;
       throw refusal(KAFKA_ERROR.invalidPartitions, text);
     }
@@ -124,7 +124,7 @@ export async function createPartitions(
     await call.services.control.ask("SetTopic", { name, partitions: count, settings: {} });
     return {};
   });
-  await call.log.readBarrier(call.ending).catch(() => undefined);
+  await call.topics.readBarrier(call.ending).catch(() => undefined);
   return { results };
 }
 
@@ -173,5 +173,5 @@ function lastOfEach(topics: Deletions): Deletions {
  * store their state in such topics.
  */
 function isKept(call: KafkaCall, name: string): boolean {
-  return name === GROUPS_TOPIC || topicNamed(call, name)?.settings["cleanup.policy"] === "compact";
+  return name === GROUPS_TOPIC || call.topics.named(name)?.settings["cleanup.policy"] === "compact";
 }

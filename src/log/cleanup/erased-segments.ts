@@ -1,6 +1,10 @@
-import { batchBaseOffset, batchEndOffset, ProglogError } from "../../base/index.ts";
+import {
+  batchBaseOffset,
+  batchEndOffset,
+  DEFAULT_TOPIC_ID,
+  ProglogError,
+} from "../../base/index.ts";
 import { eraseRecords } from "../format/erased-batch.ts";
-import { DEFAULT_TOPIC_ID } from "../format/topic-entry.ts";
 import type { Reader } from "../read/reader.ts";
 import type { TopicReader } from "../read/topic-reader.ts";
 import type { SegmentList } from "../segment/segment-list.ts";

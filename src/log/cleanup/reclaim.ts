@@ -1,8 +1,7 @@
-import { isError, ProglogError, TOPICS_LEVEL } from "../../base/index.ts";
+import { DEFAULT_TOPIC_ID, isError, ProglogError, TOPICS_LEVEL } from "../../base/index.ts";
 import type { ReclaimStatus } from "../../base/index.ts";
 import type { Control } from "../format/control-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
-import { DEFAULT_TOPIC_ID } from "../format/topic-entry.ts";
 import type { SpaceGuard } from "../free-space.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";

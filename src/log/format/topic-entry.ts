@@ -3,9 +3,10 @@
  * entry that created it, so an id is never used again, not even for a topic with the same name.
  */
 import {
+  BATCH_OVERHEAD_BYTES,
   batchBaseOffset,
   batchEndOffset,
-  BATCH_OVERHEAD_BYTES,
+  DEFAULT_TOPIC_ID,
   formerBatchBytes,
   getU32,
   getU64,
@@ -18,9 +19,6 @@ import {
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
 import type { OffsetRange } from "./erased-batch.ts";
-
-/** The id of `default`, which no entry creates. */
-export const DEFAULT_TOPIC_ID = 0;
 
 /** The partition of a topic, as entries name it. */
 export interface PartitionId {

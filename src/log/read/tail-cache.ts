@@ -1,6 +1,6 @@
-import { Deque, ENTRY_TYPE, isEmptiedBatch } from "../../base/index.ts";
+import { DEFAULT_TOPIC_ID, Deque, ENTRY_TYPE, isEmptiedBatch } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
-import { DEFAULT_PARTITION, DEFAULT_TOPIC_ID, offsetsOf, partsOf } from "../format/topic-entry.ts";
+import { DEFAULT_PARTITION, offsetsOf, partsOf } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 
 interface CachedBatch {

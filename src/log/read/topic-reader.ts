@@ -506,10 +506,3 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     return state;
   }
 }
-
-/** Throws `OFFSET_OUT_OF_RANGE` unless the offset can be read, or is the next one. */
-export function checkWithin(offset: number, partition: CommittedPartition): void {
-  const { lowestOffset, highWatermark } = partition;
-  if (offset >= lowestOffset && offset <= highWatermark) return;
-  throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
-}

@@ -6,11 +6,13 @@ import {
   isCompressed,
   lacksNewestTime,
   ProglogError,
+  unknownPartition,
   unsupportedCompression,
   validateBatchHeader,
 } from "../../base/index.ts";
 import type {
   AppendOptions,
+  AppendTarget,
   BatchHeader,
   ProducerStamp,
   TargetedBatch,
@@ -22,8 +24,22 @@ import { PRODUCER_EPOCH_MAX } from "../producers/codec.ts";
 
 const SEQUENCE_MAX = 2_147_483_647;
 
-/** Throws `INVALID_ARGUMENT` if the expected offset or the stamp is out of range. */
-export function checkConditions({ stamp, expectedOffset }: AppendOptions): void {
+/**
+ * The target of an append as the leader gets it: none for `default`. Its records have entries of their
+ * own, and a leader of 0.1.0 rejects a forwarded target.
+ */
+export function leaderTarget(to: AppendTarget | undefined): AppendTarget | undefined {
+  return to?.topic === DEFAULT_TOPIC ? undefined : to;
+}
+
+/**
+ * Throws `INVALID_ARGUMENT` if the expected offset or the stamp is out of range, and `UNKNOWN_LOG` for
+ * a partition that `default` does not have.
+ */
+export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): void {
+  if (to !== undefined && to.partition !== 0 && leaderTarget(to) === undefined) {
+    throw unknownPartition(to, 1);
+  }
   if (expectedOffset !== undefined && !isWhole(expectedOffset, Number.MAX_SAFE_INTEGER)) {
     throw invalid(`expected offset ${expectedOffset} is invalid: an offset is an integer from 0`);
   }
@@ -52,7 +68,7 @@ const UNCHECKED_CODECS: ReadonlySet<number> = new Set([
  * clients cannot read them.
  */
 function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
-  const isTopic = to !== undefined && to.topic !== DEFAULT_TOPIC;
+  const isTopic = leaderTarget(to) !== undefined;
   return isCompressed(batch) && !(isTopic && UNCHECKED_CODECS.has(batchCodec(batch)));
 }
 
@@ -84,7 +100,7 @@ export function checkBatches(batches: readonly TargetedBatch[]): UncheckedBatch[
   let bytes = 0;
   const unchecked: UncheckedBatch[] = [];
   for (const { to, batch, expectedOffset } of batches) {
-    if (to.topic === DEFAULT_TOPIC) {
+    if (leaderTarget(to) === undefined) {
       throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
     }
     checkConditions({ expectedOffset });

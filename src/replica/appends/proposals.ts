@@ -12,6 +12,7 @@ import type {
 } from "../../base/index.ts";
 import type { LogStart, TopicRequest } from "../../log/index.ts";
 import * as limits from "../limits.ts";
+import { leaderTarget } from "./checks.ts";
 
 /** The content of a proposal. */
 export type Content =
@@ -117,7 +118,7 @@ export class Proposal {
     this.content = content;
     this.stamp = options.stamp;
     this.expectedOffset = options.expectedOffset;
-    this.to = options.to;
+    this.to = leaderTarget(options.to);
     this.stream = options.stream;
     this.adoptsProducer = options.adoptsProducer === true;
     this.subject = options.origin?.subject;

@@ -112,6 +112,20 @@ const outcome = (answer: Promise<unknown>): Promise<string> =>
   );
 
 describe("appends on a follower", () => {
+  test("an append to default is sent without a target, which a leader of 0.1.0 would reject", async () => {
+    const { forwarder: at, asked } = forwarder(new Local());
+    const appendTo = (partition: number): Promise<string> =>
+      outcome(at.append({ value: bytes("a") }, { to: { topic: "default", partition } }));
+    const outcomes = [appendTo(0), appendTo(1)];
+    await tick();
+    assert.deepEqual(
+      asked[0]?.request.appends.map(({ to }) => to),
+      [undefined],
+    );
+    asked[0]?.answer([ok(0)]);
+    assert.deepEqual(await Promise.all(outcomes), ["ok", "UNKNOWN_LOG not appended"]);
+  });
+
   test("appends that arrive together are sent in one request, with all their options", async () => {
     const local = new Local();
     const { forwarder: at, asked } = forwarder(local);

@@ -20,7 +20,13 @@ import type {
   RecordInput,
   TargetedBatch,
 } from "../../base/index.ts";
-import { abortError, checkBatches, checkConditions, refuseEarly } from "../appends/checks.ts";
+import {
+  abortError,
+  checkBatches,
+  checkConditions,
+  leaderTarget,
+  refuseEarly,
+} from "../appends/checks.ts";
 import * as limits from "../limits.ts";
 import type { AppendAllOptions } from "../options.ts";
 import { checkProducerName } from "../producers/codec.ts";
@@ -202,7 +208,8 @@ export class Forwarder {
       const refusal = this.#refusal(options);
       if (refusal !== undefined) throw refusal;
       checkConditions(options);
-      const { expectedOffset, stamp, origin, to } = options;
+      const { expectedOffset, stamp, origin } = options;
+      const to = leaderTarget(options.to);
       const subject = (origin?.subject ?? "").slice(0, limits.peerNameBytesMax);
       append = { kind, subject, expectedOffset, stamp, to, stream: undefined, body: body() };
     } catch (caught) {

@@ -1,7 +1,7 @@
 import { assert, batchEndOffset, ProglogError, Semaphore } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import { inflateBatch } from "../../compression/index.ts";
-import type { CommitLog } from "../commit-log.ts";
+import type { PartitionReader } from "../topics.ts";
 import { storedBatchError } from "../failures.ts";
 import * as limits from "../limits.ts";
 import type { Account, Meter } from "../memory/meter.ts";
@@ -21,7 +21,7 @@ interface Content {
 
 /** A batch for all of its readers: waiting for memory, in memory, or failed. */
 export class LargeBatch {
-  readonly log: CommitLog;
+  readonly log: PartitionReader;
   /** The offset of one of its records. */
   readonly offset: number;
   readonly endOffset: number;
@@ -34,7 +34,7 @@ export class LargeBatch {
   turnEndsAtMs = 0;
   usedAtMs = 0;
 
-  constructor(log: CommitLog, offset: number, endOffset: number) {
+  constructor(log: PartitionReader, offset: number, endOffset: number) {
     this.log = log;
     this.offset = offset;
     this.endOffset = endOffset;
@@ -63,7 +63,7 @@ export class LargeBatches {
   readonly #meter: Meter;
   /** The most that one batch or answer waits for. */
   readonly #shareBytes: number;
-  readonly #known = new WeakMap<CommitLog, Map<string, LargeBatch>>();
+  readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
   readonly #waiting = new Set<LargeBatch>();
   readonly #held = new Set<LargeBatch>();
   #loading: LargeBatch | undefined;
@@ -86,7 +86,7 @@ export class LargeBatches {
   }
 
   /** The batch that has `offset` and ends at `endOffset`. If it is not in memory, `wake` follows. */
-  join(reader: LargeReader, log: CommitLog, offset: number, endOffset: number): LargeBatch {
+  join(reader: LargeReader, log: PartitionReader, offset: number, endOffset: number): LargeBatch {
     const known = this.#known.get(log) ?? new Map<string, LargeBatch>();
     this.#known.set(log, known);
     const wanted = new LargeBatch(log, offset, endOffset);

@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { packed } from "../../../test/support/compressed.ts";
 import { recordToJsonPieces } from "../../api/index.ts";
 import { batchEndOffset, systemClock } from "../../base/index.ts";
-import type { CommitLog } from "../commit-log.ts";
+import type { PartitionReader } from "../topics.ts";
 import * as limits from "../limits.ts";
 import { Meter } from "../memory/meter.ts";
 import { LargeBatches } from "./large-batches.ts";
@@ -60,7 +60,7 @@ class Reader {
   text = "";
 
   constructor({ large }: Server, partition: Partition, encoding = IN_PIECES) {
-    const source = { large, log: partition as unknown as CommitLog };
+    const source = { large, log: partition as unknown as PartitionReader };
     const endOffset = batchEndOffset(partition.batch);
     this.#read = new LargeRead(source, endOffset, encoding, () => this.#wake());
   }

@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { assert, offsetOutOfRange, ProglogError, readBatchHeader } from "../../base/index.ts";
 import type { RecordCursor } from "../../base/index.ts";
 import { cursorIn } from "../../compression/index.ts";
-import type { CommitLog } from "../commit-log.ts";
+import type { PartitionReader } from "../topics.ts";
 import type { LargeBatch, LargeBatches, LargeReader } from "./large-batches.ts";
 
 /** How a reader wants its records. */
@@ -39,7 +39,7 @@ interface Unfinished<T> {
 export class LargeRead<T> implements LargeReader {
   readonly endOffset: number;
   readonly #all: LargeBatches;
-  readonly #log: CommitLog;
+  readonly #log: PartitionReader;
   readonly #encoding: RecordEncoding<T>;
   readonly #onReady: () => void;
   #large: LargeBatch | undefined;
@@ -50,7 +50,7 @@ export class LargeRead<T> implements LargeReader {
   #isWaiting = false;
 
   constructor(
-    { large, log }: { readonly large: LargeBatches; readonly log: CommitLog },
+    { large, log }: { readonly large: LargeBatches; readonly log: PartitionReader },
     endOffset: number,
     encoding: RecordEncoding<T>,
     onReady: () => void,
@@ -144,7 +144,7 @@ export class LargeRead<T> implements LargeReader {
 
 /** The first record of a large batch at or after an offset; undefined if there is none. */
 export async function readLargeRecord<T>(
-  source: { readonly large: LargeBatches; readonly log: CommitLog },
+  source: { readonly large: LargeBatches; readonly log: PartitionReader },
   range: { readonly offset: number; readonly endOffset: number },
   encode: RecordEncoding<T>["encode"],
   signal: AbortSignal,

@@ -7,7 +7,7 @@ import {
   readBatchHeader,
   RecordCursor,
 } from "../../base/index.ts";
-import type { CommitLog } from "../commit-log.ts";
+import type { PartitionReader } from "../topics.ts";
 import * as limits from "../limits.ts";
 import type { RecordEncoding } from "./large-read.ts";
 
@@ -175,13 +175,13 @@ export class BatchPage implements Page {
   constructor(
     batches: readonly Uint8Array[],
     offset: number,
-    { highWatermark, topicEpoch }: Pick<CommitLog, "highWatermark" | "topicEpoch">,
+    { highWatermark, topicId }: Pick<PartitionReader, "highWatermark" | "topicId">,
   ) {
     const last = batches[batches.length - 1];
     assert(last !== undefined, "a read below the high watermark returns a batch");
     this.startOffset = offset;
     this.endOffset = batchEndOffset(last);
-    this.#chunk = encodeConsumeBatchResponse(batches, highWatermark, topicEpoch);
+    this.#chunk = encodeConsumeBatchResponse(batches, highWatermark, topicId);
     this.bytes = this.#chunk.length + CHUNK_OVERHEAD_BYTES;
   }
 

@@ -1,4 +1,4 @@
-import type { CommitLog } from "../commit-log.ts";
+import type { PartitionReader } from "../topics.ts";
 import * as limits from "../limits.ts";
 import type { Run } from "./page.ts";
 import type { Slots } from "./slots.ts";
@@ -33,14 +33,14 @@ export interface TailReader {
  * them make progress.
  */
 export class TailReads {
-  readonly #log: CommitLog;
+  readonly #log: PartitionReader;
   readonly #byOffset = new Map<number, TailRead>();
   readonly #queue: TailRead[] = [];
   readonly #slots: Slots;
   readonly #runOf: RunOf;
   readonly #retry = (): void => this.#next();
 
-  constructor(log: CommitLog, slots: Slots, runOf: RunOf) {
+  constructor(log: PartitionReader, slots: Slots, runOf: RunOf) {
     this.#runOf = runOf;
     this.#log = log;
     this.#slots = slots;

@@ -1,6 +1,6 @@
 import { batchEndOffset, offsetOutOfRange } from "../../base/index.ts";
 import type { ProglogError } from "../../base/index.ts";
-import type { CommitLog } from "../commit-log.ts";
+import type { PartitionReader } from "../topics.ts";
 import { failureOf } from "../failures.ts";
 import * as limits from "../limits.ts";
 import { Linked } from "../linked-list.ts";
@@ -19,9 +19,9 @@ export abstract class TailEntry extends Linked {
   abstract fail(error: ProglogError): void;
 }
 
-/** `Tails` as its entries see it. Each call moves the entry to another queue. */
+/** `PartitionTails` as its entries see it. Each call moves the entry to another queue. */
 export interface TailHost {
-  readonly log: CommitLog;
+  readonly log: PartitionReader;
   readonly reads: Readonly<Record<TailFormat["kind"], TailReads>>;
   readonly large: LargeBatches;
   /** The entry has everything that is committed. */

@@ -75,7 +75,7 @@ for (const cached of [true, false]) {
   const from = cached ? "memory" : "the disk";
   test(`a stream gets the existing records from ${from}, waits, and continues after a commit`, async () => {
     const log = new MemoryCommitLog({ cached });
-    const tails = new Tails(log);
+    const tails = new Tails(log).of(log.reader);
     await append(log, 2_000);
     await append(log, 1);
     const sink = new Sink();
@@ -89,14 +89,14 @@ for (const cached of [true, false]) {
     await append(log, 1);
     await settle();
     assert.equal(sink.chunks.length, 2_004);
-    assert.equal(tails.count, 0);
+    assert.equal(tails.all.count, 0);
   });
 }
 
 test("an offset that is not written yet is waited for", async () => {
   const log = new MemoryCommitLog();
   const sink = new Sink();
-  new Tails(log).follow(sink, { ...records, offset: 5 });
+  new Tails(log).of(log.reader).follow(sink, { ...records, offset: 5 });
   await append(log, 5);
   await settle();
   assert.equal(sink.chunks.length, 0);
@@ -108,7 +108,7 @@ test("an offset that is not written yet is waited for", async () => {
 test("readers of the same record share its bytes, and readers at the same offset share one read", async () => {
   const log = new MemoryCommitLog({ cached: false });
   // The clock stands still: otherwise a turn could end early, and the next one would read again.
-  const tails = new Tails(log, { ...systemClock, monotonic: () => 0 });
+  const tails = new Tails(log, { ...systemClock, monotonic: () => 0 }).of(log.reader);
   await append(log, 100);
   let encoded = 0;
   const format: RecordFormat = {
@@ -128,7 +128,7 @@ test("readers of the same record share its bytes, and readers at the same offset
 
 test("streams at different offsets of one batch get their own records", async () => {
   const log = new MemoryCommitLog();
-  const tails = new Tails(log);
+  const tails = new Tails(log).of(log.reader);
   await append(log, 300);
   const sinks = upTo(30).map((at) => {
     const sink = new Sink();
@@ -152,7 +152,7 @@ test("a full sink gets nothing until it has room", async () => {
   await append(log, 100);
   const sink = new Sink();
   sink.room = 10;
-  const stream = new Tails(log).follow(sink, records);
+  const stream = new Tails(log).of(log.reader).follow(sink, records);
   await sink.until(10);
   await append(log, 1);
   await settle();
@@ -187,7 +187,7 @@ class LogWithGaps extends MemoryCommitLog {
 for (const cached of [true, false]) {
   test(`streams pass over offsets without a record, ${cached ? "in memory" : "on disk"}`, async () => {
     const log = new LogWithGaps({ cached });
-    const tails = new Tails(log);
+    const tails = new Tails(log).of(log.reader);
     for (const size of [4, 3, 3, 5]) await append(log, size);
     for (const offset of [0, 1, 4, 5, 6, 8, 13, 14]) log.removed.add(offset);
     const left = [2, 3, 7, 9, 10, 11, 12];
@@ -223,7 +223,7 @@ for (const cached of [true, false]) {
 
 test("a stream without records to send gives its room for them back", async () => {
   const log = new LogWithGaps();
-  const tails = new Tails(log);
+  const tails = new Tails(log).of(log.reader);
   await append(log, 3);
   for (const offset of [0, 1, 2]) log.removed.add(offset);
   let reserved = 0;
@@ -238,7 +238,7 @@ test("a stream without records to send gives its room for them back", async () =
 
 test("max_records and max_bytes end a stream", async () => {
   const log = new MemoryCommitLog();
-  const tails = new Tails(log);
+  const tails = new Tails(log).of(log.reader);
   await append(log, 50);
   const byRecords = new Sink();
   tails.follow(byRecords, { ...records, offset: 10, maxRecords: 7 });
@@ -247,12 +247,12 @@ test("max_records and max_bytes end a stream", async () => {
   await settle();
   assert.deepEqual([byRecords.ended, byRecords.offsets], [true, upTo(17).slice(10)]);
   assert.deepEqual([byBytes.ended, byBytes.offsets], [true, [0]]);
-  assert.equal(tails.count, 0);
+  assert.equal(tails.all.count, 0);
 });
 
 test("batches are returned whole, the first from before the offset, up to the limit", async () => {
   const log = new MemoryCommitLog();
-  const tails = new Tails(log);
+  const tails = new Tails(log).of(log.reader);
   for (const size of [3, 4, 5, 6]) await append(log, size);
   const all = new Sink();
   tails.follow(all, { format: BATCHES, offset: 4 });
@@ -270,7 +270,7 @@ test("batches are returned whole, the first from before the offset, up to the li
 
 test("a stream below the start of the log is out of range, also when retention moves the start", async () => {
   const log = new MemoryCommitLog();
-  const tails = new Tails(log);
+  const tails = new Tails(log).of(log.reader);
   await append(log, 20);
   const sink = new Sink();
   sink.room = 2;
@@ -289,17 +289,17 @@ test("a read that fails ends the streams that waited for it", async () => {
   const log = new MemoryCommitLog({ cached: false });
   await append(log, 5);
   log.read = () => Promise.reject(new ProglogError("DATA_LOSS", "gone"));
-  const tails = new Tails(log);
+  const tails = new Tails(log).of(log.reader);
   const sinks = [new Sink(), new Sink()];
   for (const sink of sinks) tails.follow(sink, records);
   await settle();
   for (const { error } of sinks) assert.equal(error?.code, "DATA_LOSS");
-  assert.equal(tails.count, 0);
+  assert.equal(tails.all.count, 0);
 });
 
 test("more reads than the limit are all served, and closing a stream frees its place", async () => {
   const log = new MemoryCommitLog({ cached: false });
-  const tails = new Tails(log);
+  const tails = new Tails(log).of(log.reader);
   for (let batch = 0; batch < 3 * limits.tailReadsMax; batch++) await append(log, 2);
   const count = 6 * limits.tailReadsMax;
   const sinks = upTo(count).map((offset) => {
@@ -337,7 +337,7 @@ test("a compressed batch is returned decompressed, record by record", async () =
   await log.appendBatch(batch);
   await append(log, 1);
   const sink = new Sink();
-  new Tails(log).follow(sink, records);
+  new Tails(log).of(log.reader).follow(sink, records);
   await sink.until(12);
   assert.deepEqual(sink.offsets, upTo(12));
   const values = sink.chunks.map((chunk) => decodeConsumeResponse(chunk).value);
@@ -349,7 +349,7 @@ test("one turn of the event loop is short, however many streams wait", async () 
   let nowMs = 0;
   // Each read of the clock advances it by a tenth of a turn.
   const clock = { now: () => 0, monotonic: () => (nowMs += limits.tailTurnMs / 10) };
-  const tails = new Tails(log, { ...clock, after: () => () => undefined });
+  const tails = new Tails(log, { ...clock, after: () => () => undefined }).of(log.reader);
   const sinks = upTo(100).map(() => new Sink());
   for (const sink of sinks) tails.follow(sink, records);
   await settle();
@@ -362,7 +362,7 @@ test("one turn of the event loop is short, however many streams wait", async () 
 
 test("waiting for an offset ends by a commit, a signal, a shutdown, or the limit of waiters", async () => {
   const log = new MemoryCommitLog();
-  const tails = new Tails(log);
+  const tails = new Tails(log).of(log.reader);
   const waiting = tails.waitFor(1);
   await append(log, 2);
   await waiting;
@@ -372,19 +372,19 @@ test("waiting for an offset ends by a commit, a signal, a shutdown, or the limit
   const aborted = tails.waitFor(9, controller.signal);
   controller.abort();
   await assert.rejects(aborted, { code: "CANCELLED" });
-  assert.equal(tails.count, 0);
+  assert.equal(tails.all.count, 0);
 
   const elsewhere = new ProglogError("NOT_LEADER", "elsewhere");
   const dismissed = tails.waitFor(9);
-  tails.dismiss(elsewhere);
+  tails.all.dismiss(elsewhere);
   await assert.rejects(dismissed, elsewhere);
-  assert.equal(tails.count, 0);
+  assert.equal(tails.all.count, 0);
 
   const ended = tails.waitFor(9);
   const sink = new Sink();
   tails.follow(sink, { ...records, offset: 9 });
   const goodbye = new ProglogError("UNAVAILABLE", "bye");
-  tails.close(goodbye);
+  tails.all.close(goodbye);
   await assert.rejects(ended, goodbye);
   assert.equal(sink.error, goodbye);
   await assert.rejects(tails.waitFor(9), goodbye);

@@ -1,14 +1,15 @@
-import { ProglogError, systemClock } from "../../base/index.ts";
-import type { Clock, Semaphore } from "../../base/index.ts";
-import type { CommitLog } from "../commit-log.ts";
+import { ProglogError, Semaphore, systemClock } from "../../base/index.ts";
+import type { Clock } from "../../base/index.ts";
+import * as limits from "../limits.ts";
 import { LinkedList } from "../linked-list.ts";
+import { processMeter } from "../memory/meter.ts";
+import type { PartitionReader, Topics } from "../topics.ts";
 import { inflateRun } from "./inflate.ts";
-import type { LargeBatches } from "./large-batches.ts";
-import { PageCache } from "./page.ts";
+import { LargeBatches } from "./large-batches.ts";
+import { KeptPages, PageCache } from "./page.ts";
 import type { TailFormat } from "./page.ts";
 import { TailReads } from "./reads.ts";
-import { TailShare } from "./share.ts";
-import type { TailGroup } from "./share.ts";
+import { Slots } from "./slots.ts";
 import { TailEntry, TailStream } from "./stream.ts";
 import type { TailHost, TailOptions, TailSink } from "./stream.ts";
 
@@ -19,13 +20,125 @@ import type { TailHost, TailOptions, TailSink } from "./stream.ts";
  * record is encoded once for all readers with the same format, and read once for all readers at the
  * same offset.
  *
- * The first object is that of `default`. `of` returns those of other topics, which share its limits.
+ * All partitions share the turns of the event loop, the memory for pages and large batches, and the
+ * number of reads from the disk.
  */
-export class Tails implements TailHost, TailGroup {
-  readonly log: CommitLog;
+export class Tails {
+  readonly topics: Topics;
+  /** Limits the reads of calls that request a single record. */
+  readonly recordReads: Semaphore = new Semaphore(limits.recordReadsMax);
+  readonly reads: Slots = new Slots(limits.tailReadsMax);
+  readonly pages: KeptPages = new KeptPages();
+  readonly large: LargeBatches;
+  /** The partitions with readers. */
+  readonly active: Set<PartitionTails> = new Set<PartitionTails>();
+  readonly #partitions = new WeakMap<PartitionReader, PartitionTails>();
+  readonly #clock: Clock;
+  readonly #runSoon: (task: () => void) => void;
+  readonly #ready = new LinkedList<TailEntry>();
+  #count = 0;
+  #scheduled = false;
+  #turnEndsAt = 0;
+  #closed: ProglogError | undefined;
+
+  /** `schedule` runs a task after the input and output of this turn of the event loop. */
+  constructor(
+    topics: Topics,
+    clock: Clock = systemClock,
+    schedule: (task: () => void) => void = (task) => void setImmediate(task),
+  ) {
+    this.topics = topics;
+    this.#clock = clock;
+    this.large = new LargeBatches(clock, processMeter());
+    this.#runSoon = schedule;
+  }
+
+  /** The readers of a partition. */
+  of(log: PartitionReader): PartitionTails {
+    let tails = this.#partitions.get(log);
+    if (tails === undefined) {
+      tails = new PartitionTails(this, log);
+      this.#partitions.set(log, tails);
+    }
+    return tails;
+  }
+
+  /** The number of streams and calls that are served. */
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Ends all entries that wait for new records with this error. New ones are still accepted. */
+  dismiss(error: ProglogError): void {
+    for (const partition of [...this.active]) partition.endWaiting(error);
+  }
+
+  /** Ends all entries with this error, and rejects new ones with it. */
+  close(error: ProglogError): void {
+    if (this.#closed !== undefined) return;
+    this.#closed = error;
+    for (const partition of [...this.active]) partition.end(error);
+    endAll(this.#ready, error);
+  }
+
+  // For `PartitionTails`.
+
+  /** Counts a new entry. Throws `RESOURCE_EXHAUSTED`, or after `close` the error that it got. */
+  admit(): void {
+    if (this.#closed !== undefined) throw this.#closed;
+    if (this.#count >= limits.tailWaitersMax) {
+      throw new ProglogError(
+        "RESOURCE_EXHAUSTED",
+        "too many streams follow the log: retry later or on another server",
+      );
+    }
+    this.#count += 1;
+  }
+
+  leave(): void {
+    this.#count -= 1;
+  }
+
+  ready(entry: TailEntry): void {
+    this.#ready.push(entry);
+    this.#schedule();
+  }
+
+  readyAll(entries: LinkedList<TailEntry>): void {
+    this.#ready.takeAll(entries);
+    this.#schedule();
+  }
+
+  turnIsOver(): boolean {
+    return this.#clock.monotonic() >= this.#turnEndsAt;
+  }
+
+  #schedule(): void {
+    if (this.#scheduled || this.#ready.empty) return;
+    this.#scheduled = true;
+    this.#runSoon(() => {
+      this.#scheduled = false;
+      this.#run();
+    });
+  }
+
+  #run(): void {
+    this.#turnEndsAt = this.#clock.monotonic() + limits.tailTurnMs;
+    do {
+      const entry = this.#ready.shift();
+      if (entry === undefined) return;
+      entry.turn();
+    } while (!this.turnIsOver());
+    this.#schedule();
+  }
+}
+
+/** The streams and calls that wait for the end of one partition. */
+export class PartitionTails implements TailHost {
+  /** The readers of all partitions. */
+  readonly all: Tails;
+  readonly log: PartitionReader;
   readonly reads: Readonly<Record<TailFormat["kind"], TailReads>>;
-  readonly #share: TailShare;
-  readonly #others: WeakMap<CommitLog, Tails>;
   readonly #waiting = new LinkedList<TailEntry>();
   readonly #held = new LinkedList<TailEntry>();
   readonly #formats = new Map<TailFormat, { cache: PageCache; streams: number }>();
@@ -34,61 +147,32 @@ export class Tails implements TailHost, TailGroup {
   /** Ends the subscription to commits. */
   #unsubscribe: (() => void) | undefined;
 
-  /** `schedule` runs a task after the input and output of this turn of the event loop. */
-  constructor(
-    log: CommitLog,
-    clock: Clock = systemClock,
-    schedule: (task: () => void) => void = (task) => void setImmediate(task),
-    root?: { readonly share: TailShare; readonly others: WeakMap<CommitLog, Tails> },
-  ) {
+  constructor(all: Tails, log: PartitionReader) {
+    this.all = all;
     this.log = log;
-    this.#share = root?.share ?? new TailShare(clock, schedule);
-    this.#others = root?.others ?? new WeakMap();
     this.reads = {
-      records: new TailReads(log, this.#share.reads, inflateRun),
-      batches: new TailReads(log, this.#share.reads, (batches) => ({
+      records: new TailReads(log, this.all.reads, inflateRun),
+      batches: new TailReads(log, this.all.reads, (batches) => ({
         batches,
         inflated: undefined,
       })),
     };
   }
 
-  /** The readers of another partition of the same log. */
-  of(log: CommitLog): Tails {
-    if (log === this.log) return this;
-    let tails = this.#others.get(log);
-    if (tails === undefined) {
-      const root = { share: this.#share, others: this.#others };
-      tails = new Tails(log, undefined, undefined, root);
-      this.#others.set(log, tails);
-    }
-    return tails;
-  }
-
-  /** The number of streams and calls that are served, in all partitions. */
-  get count(): number {
-    return this.#share.count;
-  }
-
   get large(): LargeBatches {
-    return this.#share.large;
-  }
-
-  /** Limits the reads of calls that request a single record. */
-  get recordReads(): Semaphore {
-    return this.#share.recordReads;
+    return this.all.large;
   }
 
   /**
    * Writes the log from `options.offset` on to the sink, until the stream is closed, reaches its
-   * limit, or fails. Throws `RESOURCE_EXHAUSTED` above `limits.tailWaitersMax`, and after `close`
+   * limit, or fails. Throws `RESOURCE_EXHAUSTED` above `limits.tailWaitersMax`, and after `Tails.close`
    * the error that was passed to it.
    */
   follow(sink: TailSink, options: TailOptions): TailStream {
     this.#admit();
     let format = this.#formats.get(options.format);
     if (format === undefined) {
-      format = { cache: new PageCache(this.#share.pages, () => this.log.erasures), streams: 0 };
+      format = { cache: new PageCache(this.all.pages, () => this.log.erasures), streams: 0 };
       this.#formats.set(options.format, format);
     }
     format.streams += 1;
@@ -107,25 +191,12 @@ export class Tails implements TailHost, TailGroup {
     });
   }
 
-  /**
-   * Ends all entries that wait for new records with this error, in all partitions. New ones are
-   * still accepted.
-   */
-  dismiss(error: ProglogError): void {
-    for (const group of [...this.#share.groups]) group.endWaiting(error);
-  }
-
-  /** Ends all entries of all partitions with this error, and rejects new ones with it. */
-  close(error: ProglogError): void {
-    this.#share.close(error);
-  }
-
-  // The methods of `TailGroup`, for this partition.
-
+  /** Ends the entries that wait for new records with this error. */
   endWaiting(error: ProglogError): void {
     endAll(this.#waiting, error);
   }
 
+  /** Ends the entries that are not ready with this error. */
   end(error: ProglogError): void {
     for (const list of [this.#waiting, this.#held]) endAll(list, error);
   }
@@ -137,7 +208,7 @@ export class Tails implements TailHost, TailGroup {
   }
 
   ready(entry: TailEntry): void {
-    this.#share.ready(entry);
+    this.all.ready(entry);
   }
 
   hold(entry: TailEntry): void {
@@ -146,11 +217,11 @@ export class Tails implements TailHost, TailGroup {
 
   forget(entry: TailEntry): void {
     entry.unlink();
-    this.#share.leave();
+    this.all.leave();
     this.#count -= 1;
     if (this.#count === 0) {
       this.#unsubscribe?.();
-      this.#share.groups.delete(this);
+      this.all.active.delete(this);
     }
     if (!(entry instanceof TailStream)) return;
     const format = this.#formats.get(entry.format);
@@ -160,7 +231,7 @@ export class Tails implements TailHost, TailGroup {
   }
 
   turnIsOver(): boolean {
-    return this.#share.turnIsOver();
+    return this.all.turnIsOver();
   }
 
   shares(format: TailFormat): boolean {
@@ -168,11 +239,11 @@ export class Tails implements TailHost, TailGroup {
   }
 
   #admit(): void {
-    this.#share.admit();
+    this.all.admit();
     this.#count += 1;
     if (this.#count > 1) return;
-    this.#share.groups.add(this);
-    this.#unsubscribe = this.log.onCommit(() => this.#share.readyAll(this.#waiting));
+    this.all.active.add(this);
+    this.#unsubscribe = this.log.onCommit(() => this.all.readyAll(this.#waiting));
   }
 }
 
@@ -188,11 +259,11 @@ interface OffsetWait {
 }
 
 class OffsetWaiter extends TailEntry {
-  readonly #tails: Tails;
+  readonly #tails: PartitionTails;
   readonly #wait: OffsetWait;
   readonly #onAbort = (): void => this.fail(ProglogError.from(this.#wait.signal?.reason));
 
-  constructor(tails: Tails, wait: OffsetWait) {
+  constructor(tails: PartitionTails, wait: OffsetWait) {
     super();
     this.#tails = tails;
     this.#wait = wait;

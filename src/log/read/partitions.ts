@@ -1,0 +1,125 @@
+/**
+ * The partitions of a log, including that of `default`. Its records have entries of their own, and it
+ * has no row in `TopicTable`. This file hides that from readers.
+ */
+import { DEFAULT_TOPIC, DEFAULT_TOPIC_ID, missingPartition } from "../../base/index.ts";
+import type { TopicPartition, TopicState } from "../../base/index.ts";
+import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
+import type { PartitionId } from "../format/topic-entry.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { Partition } from "../topics/topic-table.ts";
+import type { TopicTable } from "../topics/topic-table.ts";
+import type { ReadBatchesOptions } from "./reader.ts";
+import type { PartitionReads } from "./topic-reader.ts";
+
+interface KnownTopic extends TopicState {
+  /** The same objects as long as the topic exists. */
+  readonly partitions: readonly PartitionId[];
+}
+
+/** The retention of `default` is a part of the log start, so it has no settings. */
+const DEFAULT: KnownTopic = {
+  id: DEFAULT_TOPIC_ID,
+  name: DEFAULT_TOPIC,
+  settings: {},
+  partitionCount: 1,
+  partitions: [DEFAULT_PARTITION],
+};
+
+export function topicNamed(table: TopicTable, name: string): KnownTopic | undefined {
+  return name === DEFAULT.name ? DEFAULT : table.named(name);
+}
+
+export function topicWithId(table: TopicTable, id: number): KnownTopic | undefined {
+  return id === DEFAULT.id ? DEFAULT : table.withId(id);
+}
+
+export function partitionNamed(table: TopicTable, of: TopicPartition): PartitionId | undefined {
+  return topicNamed(table, of.topic)?.partitions[of.partition];
+}
+
+/** The same, but throws `UNKNOWN_LOG`. */
+export function findPartition(table: TopicTable, of: TopicPartition): PartitionId {
+  const found = partitionNamed(table, of);
+  if (found !== undefined) return found;
+  throw missingPartition(of, topicNamed(table, of.topic), table.names);
+}
+
+/** The committed records of a partition. The offsets throw `UNKNOWN_LOG` after its deletion. */
+export interface PartitionRecords extends PartitionReads, PartitionId {
+  /** One past the highest committed offset. */
+  readonly highWatermark: number;
+  /** Calls back after each commit that changes the partition. Returns a function that ends this. */
+  onCommit(listener: () => void): () => void;
+}
+
+/** What `Partitions` needs of a `Log`. */
+interface Source extends PartitionReads {
+  readonly syncedOffset: number;
+  readonly committedTopics: CommittedTopics;
+  partition(partition: Partition): PartitionRecords;
+}
+
+/** The committed records of all partitions of a log. */
+export class Partitions {
+  readonly default: DefaultRecords;
+  readonly #log: Source;
+
+  /** `defaultEnd` is the high watermark of `default`. Without replicas, durable means committed. */
+  constructor(log: Source, defaultEnd: () => number = () => log.syncedOffset) {
+    this.#log = log;
+    this.default = new DefaultRecords(log, defaultEnd);
+  }
+
+  /** `id` is a result of `partitionNamed`. */
+  recordsOf(id: PartitionId): PartitionRecords {
+    return id instanceof Partition ? this.#log.partition(id) : this.default;
+  }
+
+  /** Throws `UNKNOWN_LOG`. */
+  find(of: TopicPartition, table: TopicTable = this.#log.committedTopics.table): PartitionRecords {
+    return this.recordsOf(findPartition(table, of));
+  }
+}
+
+class DefaultRecords implements PartitionRecords {
+  readonly topicId: number = DEFAULT_TOPIC_ID;
+  readonly partition: number = 0;
+  /** The owner of the high watermark calls them when it rises. */
+  readonly listeners: Set<() => void> = new Set<() => void>();
+  readonly #log: PartitionReads;
+  readonly #end: () => number;
+
+  constructor(log: PartitionReads, end: () => number) {
+    this.#log = log;
+    this.#end = end;
+  }
+
+  get lowestOffset(): number {
+    return Math.min(this.#log.lowestOffset, this.#end());
+  }
+
+  get highWatermark(): number {
+    return this.#end();
+  }
+
+  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
+    return this.#log.readCached(offset, options);
+  }
+
+  readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
+    return this.#log.readBatches(offset, options);
+  }
+
+  async offsetAtTime(timestampMs: number): Promise<number | undefined> {
+    const offset = await this.#log.offsetAtTime(timestampMs);
+    return offset === undefined || offset >= this.#end() ? undefined : offset;
+  }
+
+  onCommit(listener: () => void): () => void {
+    this.listeners.add(listener);
+    return () => {
+      this.listeners.delete(listener);
+    };
+  }
+}

@@ -1,0 +1,99 @@
+/** The partition that a request of gRPC or HTTP names. */
+import type { RequestedTarget, RequestedTopic } from "../api/index.ts";
+import {
+  checkNotInternal,
+  DEFAULT_TARGET,
+  DEFAULT_TOPIC,
+  missingPartition,
+  ProglogError,
+  topicEpochOf,
+  unknownPartition,
+} from "../base/index.ts";
+import type { AppendTarget, TopicPartition } from "../base/index.ts";
+import type { CallAccess } from "./access/call-access.ts";
+import type { PartitionTails, Tails } from "./tails/tails.ts";
+import type { PartitionReader, Topics } from "./topics.ts";
+
+/** What a call may use; undefined without access control. */
+export type Access = Pick<CallAccess, "allows" | "check"> | undefined;
+
+/**
+ * The partition that a request names; an empty name means `default`. That topic never gets more
+ * partitions, so `UNKNOWN_LOG` for another one is thrown here, without asking the leader.
+ */
+export function partitionIn({ log, partition = 0, create }: RequestedTarget): AppendTarget {
+  const topic = log || DEFAULT_TOPIC;
+  if (topic !== DEFAULT_TOPIC) return { topic, partition, create };
+  if (partition !== 0) throw unknownPartition({ topic, partition }, 1);
+  return DEFAULT_TARGET;
+}
+
+/**
+ * The partition for an append. The leader finds out whether the topic exists. Throws
+ * `PERMISSION_DENIED`, `INVALID_ARGUMENT` for an internal topic, and like `partitionIn`.
+ */
+export function targetOf(request: RequestedTarget, access: Access): AppendTarget {
+  access?.check(request.log);
+  checkNotInternal(request.log);
+  return partitionIn(request);
+}
+
+/**
+ * The readers of the partition that a request names. Returns a promise if this server must first
+ * catch up: for a linearizable request, and if it does not know the topic, or only an earlier one
+ * with its name. Throws or rejects with `PERMISSION_DENIED`, and with `UNKNOWN_LOG` also if another
+ * topic has the name now.
+ */
+export function tailsOf(
+  tails: Tails,
+  request: RequestedTopic & { readonly linearizable?: boolean | undefined },
+  access: Access,
+  signal: () => AbortSignal,
+): PartitionTails | Promise<PartitionTails> {
+  access?.check(request.log);
+  const of = partitionIn(request);
+  // The topic that this server knows may have been deleted and created again.
+  const known = request.linearizable === true ? undefined : tails.topics.partition(of);
+  const isMeant = known !== undefined && epochFits(known, request);
+  return isMeant ? tails.of(known) : findTails(tails, of, request, signal);
+}
+
+/** A topic without an epoch is never replaced, so it fits every request. */
+function epochFits(
+  { topicId }: PartitionReader,
+  { topicEpoch: asked, topicEpochMin = 0 }: RequestedTopic,
+): boolean {
+  const epoch = topicEpochOf(topicId);
+  return epoch === undefined || (epoch >= topicEpochMin && (asked ?? epoch) === epoch);
+}
+
+/** Whether this server does not have the record yet that a request waits for. */
+export function isBehind(
+  { highWatermark, topicId }: PartitionReader,
+  { minOffset, topicEpochMin }: RequestedTopic & { readonly minOffset: number | undefined },
+): boolean {
+  // The offset is that of an earlier topic with this name.
+  if (topicEpochMin !== undefined && topicEpochMin < topicId) return false;
+  return minOffset !== undefined && minOffset >= highWatermark;
+}
+
+async function findTails(
+  tails: Tails,
+  of: TopicPartition,
+  request: RequestedTopic,
+  signal: () => AbortSignal,
+): Promise<PartitionTails> {
+  await tails.topics.readBarrier(signal());
+  const found = findPartition(tails.topics, of);
+  if (epochFits(found, request)) return tails.of(found);
+  const { topic } = of;
+  const message = `the topic "${topic}" was deleted, and another one has its name now`;
+  throw new ProglogError("UNKNOWN_LOG", message, { details: { topic }, notAppended: true });
+}
+
+/** Throws `UNKNOWN_LOG` if this server does not know the partition. */
+export function findPartition(topics: Topics, of: TopicPartition): PartitionReader {
+  const found = topics.partition(of);
+  if (found !== undefined) return found;
+  throw missingPartition(of, topics.named(of.topic), topics.listed.names);
+}
