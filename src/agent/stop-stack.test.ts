@@ -6,9 +6,9 @@ import { root } from "../../test/support/root.ts";
 
 test("a process does not end before all parts have stopped, even if one only waits for a timer", async () => {
   const program = `
-    import { Parts } from "./src/agent/stop-stack.ts";
+    import { StopStack } from "./src/agent/stop-stack.ts";
     import { systemClock } from "./src/base/index.ts";
-    const parts = new Parts();
+    const parts = new StopStack();
     parts.started(async () => console.log("the log is closed"));
     parts.started(() => new Promise((resolve) => void systemClock.after(50, resolve)));
     await parts.stop();
