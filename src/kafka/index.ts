@@ -24,7 +24,7 @@ import * as limits from "./limits.ts";
 export { decodeAssignment } from "./assignment.ts";
 export type { HostPort } from "./brokers.ts";
 export type { Authentication } from "./login.ts";
-export { KafkaServer, type KafkaServerOptions } from "./kafka-server.ts";
+export { KafkaServer } from "./kafka-server.ts";
 
 /** The protocol for a port of its own. */
 export function kafkaProtocol(accept: (socket: Socket) => void): {

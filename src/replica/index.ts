@@ -44,11 +44,9 @@ export {
 } from "./bootstrap.ts";
 export type { BootstrapState, Outcome, Proposal, Waiting } from "./bootstrap.ts";
 export { leaderTarget } from "./appends/checks.ts";
-export type { Members } from "./members.ts";
 export { type AppendGate, ClusterLog, type ClusterLogOptions } from "./cluster-log.ts";
-export type { AskLeader } from "./forward/sender.ts";
-export type { FetchedEntries, FetchEntries, PeerMessage, RaftEnvelope } from "../raft/index.ts";
-export type { Peers, ReplicaLog, ReplicaPorts } from "./ports.ts";
+export type { PeerMessage, RaftEnvelope } from "../raft/index.ts";
+export type { Peers } from "./ports.ts";
 export { ProducerTable } from "./producers/producers.ts";
 export { recoverAlone } from "./recover.ts";
 export { Replica } from "./replica.ts";

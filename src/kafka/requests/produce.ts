@@ -10,6 +10,7 @@ import {
   hasAppendTimes,
   ProglogError,
   readBatchHeader,
+  settingOf,
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
 import type { CallAccess, PartitionReader } from "../../service/index.ts";
@@ -143,7 +144,7 @@ function settingsOf(call: KafkaCall, { topicId }: PartitionReader): TopicSetting
 
 /** Clients split a batch after this error, and log its cause. The log has a limit of its own. */
 function checkSize({ length }: Uint8Array, settings: TopicSettings): void {
-  const bytesMax = Number(settings["max.message.bytes"] ?? limits.batchBytesMax);
+  const bytesMax = Number(settingOf(settings, "max.message.bytes"));
   if (length <= bytesMax) return;
   const message = `a batch has ${length} bytes; the topic's max.message.bytes is ${bytesMax}`;
   throw new ProglogError("BATCH_TOO_LARGE", message, { notAppended: true });

@@ -4,7 +4,7 @@ import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerDecision } from "../producers/producers.ts";
 import type { Content, Proposal } from "./proposals.ts";
 
-/** The state that applies to one group of decisions. */
+/** The state that applies to one round of decisions. */
 export interface DecisionRound {
   readonly term: number;
   readonly committedIndex: number;

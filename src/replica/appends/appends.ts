@@ -288,13 +288,13 @@ export class Appends {
   // --- deciding ------------------------------------------------------------------------------------
 
   /**
-   * Decides all pending proposals, up to one group. Called when this replica leads and has nothing
+   * Decides all pending proposals, up to the limits of one round. Called when this replica leads and has nothing
    * to write.
    */
   decide(): void {
     this.#wasEstablished = true;
     if (this.#queue.length > 0) {
-      this.#decideGroup();
+      this.#decideRound();
       this.#traces.decided();
       this.#tables.report(this.isLeading);
     }
@@ -308,7 +308,7 @@ export class Appends {
     this.#tables.report(this.isLeading);
   }
 
-  #decideGroup(): void {
+  #decideRound(): void {
     const { term, commitIndex, isAlone, lastIndex, nextPlace } = this.#consensus;
     const round: DecisionRound = {
       term,

@@ -115,7 +115,7 @@ export class Decider {
   }
 
   /**
-   * Decides all pending proposals, up to one group. Throws `UNAVAILABLE` if leadership is ending, and
+   * Decides all pending proposals, up to the limits of one round. Throws `UNAVAILABLE` if leadership is ending, and
    * errors of the log.
    */
   decide(round: DecisionRound): void {
@@ -279,7 +279,7 @@ export class Decider {
    */
   #appendPacked(
     round: DecisionRound,
-    groupBytesMax: number,
+    roundBytesMax: number,
     partition: Partition | undefined,
   ): number {
     const to = this.#queue.peek()?.to;
@@ -287,7 +287,7 @@ export class Decider {
     if (!isOpen) this.#closeParts(round);
     const baseOffset =
       partition === undefined ? this.#nextOffset : this.#parts.nextOffset(partition);
-    const bytesMax = partition === undefined ? groupBytesMax : limits.topicEntryBytes;
+    const bytesMax = partition === undefined ? roundBytesMax : limits.topicEntryBytes;
     let bytes = 0;
     for (let count = 0; count < limits.roundProposalsMax; count++) {
       const head = this.#queue.peek();
