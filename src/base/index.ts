@@ -73,6 +73,7 @@ export {
   stampBatch,
 } from "./records/batch.ts";
 export { encodeTexts } from "./records/texts.ts";
+export { ALL_PARTITIONS, partitionOfKey } from "./partitioner.ts";
 export * from "./printable.ts";
 export { readable, type ValueReader } from "./records/value.ts";
 export * from "./servers.ts";

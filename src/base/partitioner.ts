@@ -1,0 +1,34 @@
+/** Selects all partitions of a topic, in place of the number of one. */
+export const ALL_PARTITIONS = "all";
+
+const SEED = 0x9747b28c;
+const MULTIPLIER = 0x5bd1e995;
+
+/**
+ * The partition of a key, as Kafka's Java client chooses it. An empty key is a key. Another rule would
+ * put the records of one key into two partitions, where they have no order.
+ */
+export function partitionOfKey(key: Uint8Array, partitionsCount: number): number {
+  return (murmur2(key) & 0x7fffffff) % partitionsCount;
+}
+
+/** MurmurHash2 with 32 bits (Austin Appleby), with Kafka's seed. */
+function murmur2(bytes: Uint8Array): number {
+  const restAt = bytes.length - (bytes.length % 4);
+  let hash = SEED ^ bytes.length;
+  for (let at = 0; at < restAt; at += 4) {
+    const word = Math.imul(littleEndian(bytes, at, at + 4), MULTIPLIER);
+    hash = Math.imul(hash, MULTIPLIER) ^ Math.imul(word ^ (word >>> 24), MULTIPLIER);
+  }
+  if (restAt < bytes.length) {
+    hash = Math.imul(hash ^ littleEndian(bytes, restAt, bytes.length), MULTIPLIER);
+  }
+  hash = Math.imul(hash ^ (hash >>> 13), MULTIPLIER);
+  return hash ^ (hash >>> 15);
+}
+
+function littleEndian(bytes: Uint8Array, start: number, end: number): number {
+  let word = 0;
+  for (let at = end - 1; at >= start; at--) word = (word << 8) | (bytes[at] as number);
+  return word;
+}
