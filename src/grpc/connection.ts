@@ -17,6 +17,16 @@ interface Traffic {
 /** Sockets have these counters; other streams may not. */
 type Counters = Duplex & { readonly bytesRead?: number; readonly bytesWritten?: number };
 
+/**
+ * Node's private handle of a socket. HTTP/2 reads from it directly, so `socket.pause()` has no
+ * effect. If a later version does not have these members, a test fails.
+ */
+interface Handle {
+  readonly writeQueueSize?: number;
+  readonly readStop?: () => void;
+  readonly readStart?: () => void;
+}
+
 /** The header of a frame (RFC 9113, section 4.1), and some padding. */
 const FRAME_ALLOWANCE_BYTES = 32;
 /**
@@ -63,6 +73,7 @@ export class GrpcConnection {
   #pinged: { readonly atMs: number } | undefined;
   /** A ping was sent since data was last received. */
   #asked = true;
+  #isPaused = false;
 
   constructor(socket: Duplex, caller: Caller | undefined, account: Account) {
     this.socket = socket;
@@ -86,6 +97,7 @@ export class GrpcConnection {
    */
   begin(isUnrepeatable: boolean): boolean {
     this.#calls += 1;
+    if (this.#calls % limits.connectionCallsPerTurn === 0) this.#pause();
     this.#openCalls += 1;
     this.#unusedChecks = 0;
     const isAwaited = isUnrepeatable && !this.#isDismissed;
@@ -133,6 +145,7 @@ export class GrpcConnection {
 
   /** Called at a fixed interval. Returns the reason if the connection must be closed. */
   check(): string | undefined {
+    this.#resume();
     this.#unusedChecks = this.#openCalls === 0 ? this.#unusedChecks + 1 : 0;
     this.#resets = Math.max(0, this.#resets - limits.resetsPerCheck);
     const last = this.#last;
@@ -164,6 +177,32 @@ export class GrpcConnection {
       this.#ping(nowMs);
     }
     return false;
+  }
+
+  /**
+   * Stops reading until the next turn of the event loop; calls that are already read still begin.
+   * Node would read 2 MiB of each socket in one turn. That is enough for all calls that a connection
+   * may have, and timers, heartbeats and other clients would wait for seconds.
+   */
+  #pause(): void {
+    this.#handle()?.readStop?.();
+    this.#isPaused = true;
+    setImmediate(() => this.#resume());
+  }
+
+  /**
+   * While a write is pending, HTTP/2 has stopped reading too, and restarts it after the write. An
+   * earlier restart would buffer without limit for a client that does not read.
+   */
+  #resume(): void {
+    const handle = this.#handle();
+    if (!this.#isPaused || (handle?.writeQueueSize ?? 0) > 0) return;
+    this.#isPaused = false;
+    handle?.readStart?.();
+  }
+
+  #handle(): Handle | undefined {
+    return (this.socket as { readonly _handle?: Handle | null })._handle ?? undefined;
   }
 
   #traffic(): Traffic {

@@ -4,7 +4,7 @@ import { constants } from "node:http2";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { PassThrough } from "node:stream";
-import { describe, test } from "node:test";
+import { describe, mock, test } from "node:test";
 import { compressionAlgorithms } from "@grpc/grpc-js";
 import {
   callHeaders,
@@ -84,10 +84,12 @@ async function flood(socket: Socket, next: () => Buffer): Promise<void> {
 /** Requests the log from its beginning this many times at once. */
 function askOften(socket: Socket, method: string, count: number): void {
   const headers = callHeaders(`/log.v1.Log/${method}`);
+  const frames: Buffer[] = [];
   for (let id = 1; id < 2 * count; id += 2) {
-    socket.write(frame(FRAME.headers, END_HEADERS, id, headers));
-    socket.write(frame(FRAME.data, END_STREAM, id, Buffer.alloc(5)));
+    frames.push(frame(FRAME.headers, END_HEADERS, id, headers));
+    frames.push(frame(FRAME.data, END_STREAM, id, Buffer.alloc(5)));
   }
+  socket.write(Buffer.concat(frames));
 }
 
 describe("the limits of a connection", () => {
@@ -196,6 +198,22 @@ describe("the limits of a connection", () => {
       for (const { error } of read) assert.equal(error, undefined);
     }
     assert.deepEqual(cut, []);
+  });
+
+  test("thousands of calls that arrive at once begin over several turns of the event loop", async () => {
+    await using attacking = await attack();
+    const { server, socket } = attacking;
+    const calls = 9_000;
+    askOften(socket, "ConsumeStream", calls);
+    let most = 0;
+    while (server.tails.count < calls) {
+      const before = server.tails.count;
+      await new Promise(setImmediate);
+      most = Math.max(most, server.tails.count - before);
+    }
+    // The read that reaches the limit is the last of its turn, and has at most 64 KiB.
+    const callsPerRead = (64 * 1024 * calls) / socket.bytesWritten;
+    assert.ok(most <= limits.connectionCallsPerTurn + callsPerRead, `${most} calls in one turn`);
   });
 
   test("streams that wait for room end with their connection", async () => {
@@ -311,6 +329,20 @@ test("a connection is unused after ten seconds without a call, until a call begi
   assert.equal(check(limits.unusedChecksMin), true);
   connection.dismiss();
   assert.equal(connection.isUnused, false);
+});
+
+test("a paused connection is not read again while its client does not read", async () => {
+  const readStart = mock.fn();
+  const handle = { writeQueueSize: 1, readStop: mock.fn(), readStart };
+  const socket = Object.assign(new PassThrough(), { _handle: handle });
+  const account = new Meter().open(() => undefined);
+  const connection = new GrpcConnection(socket, undefined, account);
+  for (let count = 0; count < limits.connectionCallsPerTurn; count++) connection.begin(false);
+  await new Promise(setImmediate);
+  assert.deepEqual([handle.readStop.mock.callCount(), readStart.mock.callCount()], [1, 0]);
+  handle.writeQueueSize = 0;
+  connection.check();
+  assert.equal(readStart.mock.callCount(), 1);
 });
 
 test("streams that are reset before grpc-js handles them, and paths that no header may contain, are harmless", async () => {

@@ -21,6 +21,8 @@ export const serverInFlightBytesMax: number = 24 * MiB;
 export const serverWindowBytes: number = 1 * MiB;
 /** Concurrent calls per connection (HTTP/2 `MAX_CONCURRENT_STREAMS`). */
 export const connectionStreamsMax = 10_000;
+/** After this number of new calls, a connection is not read until the next event loop turn. */
+export const connectionCallsPerTurn = 100;
 /** The minimum interval between logs of refused calls. */
 export const callsRefusedLogIntervalMs = 60_000;
 /** The checks without a sent byte after which a connection gets answers above the limit. */
