@@ -175,6 +175,9 @@ export async function serveLoads(
   await regular.start();
   const isKilled = serversCount > 1;
   for (const load of loads) {
-    await t.test(load.name, (each) => serveLoad(each, cluster, regular, { load, isKilled }));
+    await t.test(load.name, async (each) => {
+      const leader = cluster.server(await cluster.leader());
+      await leader.explain(() => serveLoad(each, cluster, regular, { load, isKilled }));
+    });
   }
 }

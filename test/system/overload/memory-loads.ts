@@ -17,6 +17,7 @@ import {
 
 const FRAME_HEADER_BYTES = 9;
 const ACK = 0x1;
+const PING_BYTES = 8;
 const SETTINGS_INITIAL_WINDOW = 4;
 
 /** The client certificate of a connection: with all permissions, or with none. */
@@ -103,6 +104,7 @@ export class UnreadCalls {
   readonly socket: Socket;
   #answered = 0;
   #unparsed = Buffer.alloc(0);
+  #onPingAnswered: (() => void) | undefined;
 
   private constructor(socket: Socket) {
     this.socket = socket;
@@ -137,10 +139,21 @@ export class UnreadCalls {
       const opening = frame(FRAME.headers, END_HEADERS, id, Buffer.concat([headers, ...metadata]));
       return Buffer.concat([opening, frame(FRAME.data, END_STREAM, id, body)]);
     });
+    await this.#untilRead();
     for (let seen = -1; !this.socket.destroyed && seen < this.#answered;) {
       seen = this.#answered;
       await others();
     }
+  }
+
+  /** Resolves when the server has read all that was sent, or has closed the connection. */
+  async #untilRead(): Promise<void> {
+    if (this.socket.destroyed) return;
+    await new Promise<void>((resolve) => {
+      this.#onPingAnswered = resolve;
+      this.socket.once("close", () => resolve());
+      this.socket.write(frame(FRAME.ping, 0, 0, Buffer.alloc(PING_BYTES)));
+    });
   }
 
   #receive(chunk: Buffer): void {
@@ -150,6 +163,7 @@ export class UnreadCalls {
       if (rest.length < end) break;
       const [, , , type, flags] = rest;
       if (type === FRAME.headers || type === FRAME.reset) this.#answered += 1;
+      if (type === FRAME.ping && flags === ACK) this.#onPingAnswered?.();
       // Pings must be answered; otherwise the server closes the connection for that reason.
       if (type === FRAME.ping && flags === 0) {
         this.socket.write(frame(FRAME.ping, ACK, 0, rest.subarray(FRAME_HEADER_BYTES, end)));

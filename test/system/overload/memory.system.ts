@@ -170,11 +170,14 @@ const LOADS: readonly Load[] = [
   {
     name: "idle streams, more than the limit, together with answers that are not read",
     begin: async ({ port, others }) => {
-      const idle = await many(5, async () => {
+      // One after the other. Otherwise a busy server is still reading the calls when its first ping
+      // expires, whose answer is behind them, and it closes the connections.
+      const idle: Socket[] = [];
+      for (let count = 0; count < 5; count++) {
         const load = await UnreadCalls.open(port);
         await load.begin(9_900, CONSUME_STREAM, consumeRequest(2 ** 40), others);
-        return load.socket;
-      });
+        idle.push(load.socket);
+      }
       const unread = await many(2, async () => {
         const load = await UnreadCalls.open(port);
         await load.begin(1_500, CONSUME, consumeRequest(LARGE_OFFSET), others);
@@ -248,12 +251,15 @@ describe("memory held for callers", () => {
       const beside = new WellBehaved(client);
       const startedMs = performance.now();
       const running = beside.run();
-      const sockets = await Promise.race([
-        begin({ ...server, others: beside.more }),
-        running.then(() => []),
-      ]);
-      beside.isOver = true;
-      await running;
+      const sockets = await agent.explain(async () => {
+        const begun = await Promise.race([
+          begin({ ...server, others: beside.more }),
+          running.then(() => []),
+        ]);
+        beside.isOver = true;
+        await running;
+        return begun;
+      });
       const peak = peakMiB(agent);
       const closed = sockets.filter(({ destroyed }) => destroyed).length;
       for (const socket of sockets) socket.destroy();

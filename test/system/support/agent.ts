@@ -12,6 +12,9 @@ export const MAIN: string = join(root, "dist", "cli", "main.js");
 const READY = /ready: .*grpc (\S+), .*pid (\d+)\n/;
 const PATIENCE_MS = 60_000;
 const LOOK_MS = 20;
+const END_NOTICED_MS = 1_000;
+/** Enough for the report of a heap that is full. */
+const EXPLAINING_LINES = 35;
 
 /** Runs a command for a server, and returns its output. Rejects if it fails. */
 export async function proglog(address: string, ...args: readonly string[]): Promise<string> {
@@ -86,6 +89,21 @@ export class AgentProcess {
       if (performance.now() > end)
         throw new Error(`no output matches ${String(what)}: ${this.#said}`);
       await sleep(LOOK_MS);
+    }
+  }
+
+  /** Runs a part of a test. If it fails, the error also has the state and the last output of the server. */
+  async explain<T>(work: () => Promise<T>): Promise<T> {
+    try {
+      return await work();
+    } catch (cause) {
+      // A client notices the end of the server before this process does.
+      const how = await Promise.race([this.ended, sleep(END_NOTICED_MS)]);
+      const state = how === undefined ? "still runs" : `has ended (${how})`;
+      const output = this.#said.trimEnd().split("\n").slice(-EXPLAINING_LINES).join("\n");
+      throw new Error(`${String(cause)}\nthe server ${state}; its last output:\n${output}`, {
+        cause,
+      });
     }
   }
 
