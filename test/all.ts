@@ -62,15 +62,22 @@ const TIERS: Readonly<Record<string, Tier>> = {
     workers: availableParallelism() + 1,
     filesPerProcess: 1,
     first: [
-      "/procedures.",
-      "/kill.",
       "/image.",
-      "/chaos.",
+      "/procedures.",
+      "/package.system",
+      "/kafka-tools.",
+      "/runners.",
       "/upgrade",
+      "/fresh-clone.",
+      "/memory",
+      "/fsync.",
+      "/chaos.",
+      "/kafka-groups.",
       "/partitions.",
-      "/leader-kills.",
       "/attacks.",
-      "fresh-clone",
+      "/inflate.",
+      "/cluster.system",
+      "/disk-full-cluster.",
     ],
     silentMsMax: 600_000,
   },
@@ -80,6 +87,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
 const FOLDERS = ["test", "sim", "bench", "src"];
 /** The exit code of a program that was ended by Ctrl-C. */
 const INTERRUPTED = 130;
+const SLOWEST_FILES = 10;
 
 function findFiles(
   root: string,
@@ -129,13 +137,20 @@ async function runAll(
 }
 
 function printSummary(tally: Tally, filesCount: number, seconds: number, isVerbose: boolean): void {
-  const lines = skippedByReason(tally.skipped);
+  const lines = [...slowestFiles(tally), ...skippedByReason(tally.skipped)];
   for (const name of tally.failed) lines.push(`failed: ${name}`);
   const slowest = tally.slowest.map((line) => `${seconds1(line.durationMs)} ${line.name}`);
   if (isVerbose) lines.push(`slowest: ${slowest.join("\n         ")}`);
   lines.push(`${filesCount} files, Node ${process.version}, ${seconds.toFixed(1)} s`);
   lines.push(`${tally.passed} passed, ${tally.failed.length} failed`);
   process.stdout.write(`${lines.join("\n")}\n`);
+}
+
+/** Empty for a run of a few files. */
+function slowestFiles({ fileDurationsMs }: Tally): string[] {
+  if (fileDurationsMs.size <= SLOWEST_FILES) return [];
+  const slowest = [...fileDurationsMs].sort(([, a], [, b]) => b - a).slice(0, SLOWEST_FILES);
+  return ["slowest files:", ...slowest.map(([file, ms]) => `${seconds1(ms).padStart(9)} ${file}`)];
 }
 
 /** Names one test for each reason. */

@@ -85,6 +85,8 @@ class Run {
   readonly #options: RunOptions;
   #given = 0;
   #file = "the start";
+  /** Undefined while no file is running. */
+  #fileStartedAtMs: number | undefined;
   #last = "the start";
   #failed = 0;
   #isHung = false;
@@ -109,6 +111,7 @@ class Run {
    */
   ended(how: string): string | undefined {
     clearTimeout(this.#watchdog);
+    this.#endFile();
     // Removes the file from the queue, so that a process that cannot start is not repeated for
     // ever.
     if (!this.#isDone && this.#given === 0) this.#file = this.#queue.shift() ?? this.#file;
@@ -132,6 +135,7 @@ class Run {
     clearTimeout(this.#watchdog);
     this.#watchdog = setTimeout(this.#giveUp, this.#options.silentMsMax);
     if (line.outcome === "ready") {
+      this.#endFile();
       this.#giveNext();
       return;
     }
@@ -141,6 +145,12 @@ class Run {
     const { progress, isVerbose } = this.#options;
     if (isVerbose || line.outcome === "failed") progress.print(line.report);
     progress.endTest();
+  }
+
+  #endFile(): void {
+    if (this.#fileStartedAtMs === undefined) return;
+    this.#tally.fileDurationsMs.set(this.#file, performance.now() - this.#fileStartedAtMs);
+    this.#fileStartedAtMs = undefined;
   }
 
   #giveNext(): void {
@@ -155,6 +165,7 @@ class Run {
     this.#given++;
     this.#options.progress.beginFile();
     this.#file = file;
+    this.#fileStartedAtMs = performance.now();
     answer.write(`${file}\n`);
   }
 }

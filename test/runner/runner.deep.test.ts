@@ -106,8 +106,9 @@ describe("the test runner", () => {
         return [`src/a${at}.test.ts`, exits ? 'test("x", () => process.exit(0));' : PASSES];
       }),
     );
-    const { code, lastLine } = runAll(t, files);
+    const { code, out, lastLine } = runAll(t, files);
     assert.deepEqual({ code, lastLine }, { code: 1, lastLine: "16 passed, 4 failed" });
+    assert.match(out, /^slowest files:\n( +\d+\.\d s src\/a\d+\.test\.ts\n){10}failed: /m);
   });
 
   test("starts no test of a file before the whole file is loaded", (t) => {

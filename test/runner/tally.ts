@@ -33,10 +33,12 @@ export interface Tally {
   readonly failed: string[];
   readonly skipped: TallyLine[];
   readonly slowest: TallyLine[];
+  /** The time from the start of each file to its end, by path. */
+  readonly fileDurationsMs: Map<string, number>;
 }
 
 export function emptyTally(): Tally {
-  return { passed: 0, failed: [], skipped: [], slowest: [] };
+  return { passed: 0, failed: [], skipped: [], slowest: [], fileDurationsMs: new Map() };
 }
 
 const SLOWEST_SHOWN = 5;
