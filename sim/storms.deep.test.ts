@@ -2,8 +2,11 @@ import { test } from "node:test";
 import { SUBJECTS } from "./run.ts";
 import { assertStorms } from "./storm-seeds.ts";
 
-/** A whole replica takes ten times as long as its core, and servers twice as long as that. */
-const SEEDS = { core: 50, replica: 50, cluster: 8, groups: 50 } as const;
+/**
+ * A whole replica takes ten times as long as its core, and servers twice as long as that. `npm run prove
+ * -- storms` has more.
+ */
+const SEEDS = { core: 20, replica: 16, cluster: 8, groups: 20 } as const;
 
 for (const subject of SUBJECTS) {
   const seeds = SEEDS[subject];

@@ -21,22 +21,22 @@ test("one flipped bit per byte of a closed segment: no wrong byte is returned, a
   assert.ok(detected > bits / 16, `${detected} of ${bits / 8} flips cost a record`);
 });
 
-for (let inByte = 0; inByte < 8; inByte++) {
-  test(`bit ${inByte} of every byte of an unclosed segment: only records of the last group may be lost`, async () => {
-    const from = await image(4096, "killed");
-    const bytes = from.disk.medium.bytes(`${SEGMENT}.log`).length;
-    const lastGroup = from.groups[from.groups.length - 1] as number;
-    for (let byte = 0; byte < bytes; byte++) {
-      const disk = from.disk.clone();
-      disk.medium.flipBit(`${SEGMENT}.log`, byte * 8 + inByte);
-      const log = await openOn(disk, ONE_SEGMENT);
-      const found = await readEach(log);
-      assert.ok(found.length >= lastGroup, `byte ${byte}: ${found.length} offsets`);
-      checkDamage(found, from, `byte ${byte}`);
-      if (byte % 16 === 0) await goesOn(log, found);
-    }
-  });
-}
+// `npm run prove -- bits-killed` flips every bit.
+test("one flipped bit per byte of an unclosed segment: only records of the last group may be lost", async () => {
+  const from = await image(4096, "killed");
+  const bytes = from.disk.medium.bytes(`${SEGMENT}.log`).length;
+  const lastGroup = from.groups[from.groups.length - 1] as number;
+  for (let byte = 0; byte < bytes; byte++) {
+    const disk = from.disk.clone();
+    disk.medium.flipBit(`${SEGMENT}.log`, byte * 8 + (byte % 8));
+    const log = await openOn(disk, ONE_SEGMENT);
+    const found = await readEach(log);
+    assert.ok(found.length >= lastGroup, `byte ${byte}: ${found.length} offsets`);
+    checkDamage(found, from, `byte ${byte}`);
+    // Not a multiple of 8, so that each position of a bit gets this check.
+    if (byte % 15 === 0) await goesOn(log, found);
+  }
+});
 
 test("every bit of an idle segment: the fence and the mark show that its data was durable", async () => {
   const from = await image(1200, "idle");

@@ -4,7 +4,8 @@ import { nothingHappened } from "./model-machine.ts";
 import type { Happened } from "./model-machine.ts";
 import { runProgram } from "./model-program.ts";
 
-const PROGRAMS = 200;
+/** `npm run prove -- model` has more. */
+const PROGRAMS = 80;
 const STEPS = 40;
 
 for (const fsync of [true, false]) {

@@ -12,7 +12,8 @@ import { makeFolder } from "../../support/program.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
 import { reconnectAtOnce } from "./reconnect.ts";
 
-const CLIENTS = 1_000;
+/** `npm run prove -- reconnect` has more. */
+const CLIENTS = 200;
 const PLACES = [0, 1, 2] as const;
 
 test(`${CLIENTS} clients that reconnect at once after an outage are all served`, async (t) => {

@@ -4,7 +4,8 @@ import { test } from "node:test";
 import { makeFolder } from "../../support/program.ts";
 import { killLeaders } from "../support/leader-kills.ts";
 
-const KILLS = 20;
+/** `npm run prove -- leader-kills` has more. */
+const KILLS = 4;
 
 test(`${KILLS} killed leaders lose no acknowledged record, and all servers have the same log`, async (t) => {
   const { acknowledged, unanswered, refused, gapsMs } = await killLeaders(makeFolder(t), KILLS, 1);

@@ -1,17 +1,20 @@
 import { test } from "node:test";
 import { CONSUMER_LOADS, OTHER_LOADS } from "./memory-kafka-loads.ts";
+import type { KafkaLoad } from "./memory-kafka-loads.ts";
 import { serveLoads } from "./memory-kafka-run.ts";
 
-/** All loads take minutes. Without this, one server gets those of consumers, and a failover a part of the first. */
+/** All loads take minutes. Without this, one server gets a part of those of consumers, and a failover of the first. */
 const IS_FULL = process.env["KAFKA_LOADS"] === "full";
 
-test("one server serves a regular client through each load", (t) =>
-  serveLoads(t, 1, IS_FULL ? [...CONSUMER_LOADS, ...OTHER_LOADS] : CONSUMER_LOADS));
+function quarterOf(load: KafkaLoad): KafkaLoad {
+  return { ...load, name: `a quarter of ${load.name}`, connections: load.connections / 4 };
+}
 
-test("three servers serve a regular client through each load and a failover", (t) => {
-  const part = CONSUMER_LOADS.slice(0, 1).map((load) => ({
-    ...load,
-    connections: load.connections / 4,
-  }));
-  return serveLoads(t, 3, IS_FULL ? CONSUMER_LOADS : part);
-});
+/** The first two name 10,000 partitions in each request, and take nearly all of the time. */
+const PARTS = CONSUMER_LOADS.map((load, at) => (at < 2 ? quarterOf(load) : load));
+
+test("one server serves a regular client through each load", (t) =>
+  serveLoads(t, 1, IS_FULL ? [...CONSUMER_LOADS, ...OTHER_LOADS] : PARTS));
+
+test("three servers serve a regular client through each load and a failover", (t) =>
+  serveLoads(t, 3, IS_FULL ? CONSUMER_LOADS : PARTS.slice(0, 1)));
