@@ -1,6 +1,7 @@
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import {
+  ALL_PARTITIONS,
   asMeant,
   checkTopicName,
   DEFAULT_TOPIC,
@@ -9,6 +10,7 @@ import {
 } from "../base/index.ts";
 import { connect } from "../client/index.ts";
 import type { Client, Position, Topic } from "../client/index.ts";
+import { CONNECTION_OPTIONS } from "./help.ts";
 import * as limits from "./limits.ts";
 import type { Context } from "./run.ts";
 import { addTlsOptions, tlsOf } from "./tls-options.ts";
@@ -31,14 +33,13 @@ const ADDRESS = "127.0.0.1:8400";
 const TIMEOUT_SECONDS = 10;
 
 export function addClientOptions(command: Command): void {
-  command
-    .option(
-      "-a, --address <host:port,…>",
-      `RPC addresses of one or more servers of the cluster (default: PROGLOG_ADDRESS, else ${ADDRESS})`,
-      serverAddress,
-    )
-    .addOption(timeoutOption());
+  const text = `RPC addresses of one or more servers of the cluster (default: PROGLOG_ADDRESS, else ${ADDRESS})`;
+  command.addOption(addressOption(text).helpGroup(CONNECTION_OPTIONS)).addOption(timeoutOption());
   addTlsOptions(command);
+}
+
+export function addressOption(text: string): Option {
+  return new Option("-a, --address <host:port,…>", text).argParser(serverAddress);
 }
 
 /** The topic of a command; default: `default`. */
@@ -47,14 +48,48 @@ export interface TopicChoice {
   readonly partition?: number;
 }
 
+/** The same for commands that can work on a whole topic. */
+export interface PartitionsChoice {
+  readonly topic?: string;
+  readonly partition?: number | typeof ALL_PARTITIONS;
+}
+
+/** For commands that work on one partition. */
 export function addTopicOptions(command: Command): void {
   command
-    .option("-t, --topic <name>", `topic (default: ${DEFAULT_TOPIC})`, topicName)
-    .option(
-      "--partition <number>",
-      "partition of the topic, from 0 (default: 0)",
-      wholeNumber(0, UINT32_MAX),
-    );
+    .addOption(topicOption(`topic (default: ${DEFAULT_TOPIC})`))
+    .addOption(partitionOption("partition of the topic, from 0 (default: 0)"));
+}
+
+export function topicOption(text: string): Option {
+  return new Option("-t, --topic <name>", text).argParser(topicName);
+}
+
+export function partitionOption(text: string): Option {
+  return new Option("-p, --partition <number>", text).argParser(wholeNumber(0, UINT32_MAX));
+}
+
+/** Like `partitionOption`, and accepts `all`. */
+export function partitionsOption(text: string): Option {
+  return new Option(`-p, --partition <number|${ALL_PARTITIONS}>`, text).argParser((value) => {
+    if (value === ALL_PARTITIONS) return value;
+    if (/^\d+$/.test(value)) return wholeNumber(0, UINT32_MAX)(value);
+    throw new InvalidArgumentError(`Give a whole number of at least 0, or ${ALL_PARTITIONS}.`);
+  });
+}
+
+/** Earlier names of formats. They are accepted, and not shown. */
+const FORMER_FORMATS: ReadonlyMap<string, string> = new Map([
+  ["lines", "value"],
+  ["ndjson", "json"],
+]);
+
+export function formatOption(text: string, formats: readonly string[]): Option {
+  return new Option("--format <format>", text).choices(formats).argParser((value) => {
+    const format = FORMER_FORMATS.get(value) ?? value;
+    if (formats.includes(format)) return format;
+    throw new InvalidArgumentError(`Allowed choices are ${formats.join(", ")}.`);
+  });
 }
 
 /** Rejects names that no topic can have. */
@@ -101,6 +136,7 @@ export function addressOf({ env }: Context, options: ClientOptions): string {
 export function timeoutOption(): Option {
   return new Option("--timeout <seconds>", "seconds to wait for the answer of a server")
     .default(TIMEOUT_SECONDS)
+    .helpGroup(CONNECTION_OPTIONS)
     .argParser((text) => positive(text, "seconds"));
 }
 

@@ -27,7 +27,10 @@ function placesOf(command: Command, path: string): Place[] {
     {
       path,
       commands,
-      options: [...options, command.createOption("-h, --help", "display help for command")],
+      options: [
+        ...options.filter(({ hidden }) => !hidden),
+        command.createOption("-h, --help", "display help for command"),
+      ],
       words,
     },
     ...below,
@@ -41,7 +44,8 @@ function isFile({ flags }: Option): boolean {
 
 /** The possible values of an option: its choices, or those in a placeholder such as `<always|relaxed>`. Empty for free text. */
 function valuesOf({ argChoices, flags }: Option): readonly string[] {
-  return argChoices ?? /<(\w+(?:\|\w+)+)>/.exec(flags)?.[1]?.split("|") ?? [];
+  const words = argChoices ?? /<(\w+(?:\|\w+)+)>/.exec(flags)?.[1]?.split("|") ?? [];
+  return words.filter((word) => word !== "number");
 }
 
 /** The short and the long flag of an option. */

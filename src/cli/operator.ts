@@ -1,5 +1,5 @@
 /** What the commands of operators share. */
-import { InvalidArgumentError } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { SETTINGS } from "../agent/index.ts";
 import { ClusterClient } from "../client/index.ts";
@@ -53,4 +53,30 @@ export function setting(name: "retentionBytes" | "retentionMs"): (text: string) 
     if (result.success) return result.data;
     throw new InvalidArgumentError(`It ${result.error.issues[0]?.message ?? "is not valid"}.`);
   };
+}
+
+/** `--retention`, in milliseconds. */
+export function retentionOption(text: string): Option {
+  return new Option("--retention <duration>", text).argParser(withUnit);
+}
+
+export function retentionBytesOption(text: string): Option {
+  return new Option("--retention-bytes <size>", text).argParser(setting("retentionBytes"));
+}
+
+/** The earlier spelling of `--retention`, which needs no unit. It is accepted, and not shown. */
+export function retentionMsOption(): Option {
+  return new Option("--retention-ms <duration>")
+    .argParser(setting("retentionMs"))
+    .conflicts("retention")
+    .hideHelp();
+}
+
+/** A number alone would mean milliseconds, so `30` instead of `30d` would delete all records. */
+function withUnit(text: string): number {
+  const ms = setting("retentionMs")(text);
+  if (Number(text) !== 0 && !/[a-z]/.test(text)) {
+    throw new InvalidArgumentError("It needs a unit: ms, s, m, h, d or w.");
+  }
+  return ms;
 }

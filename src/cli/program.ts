@@ -1,6 +1,7 @@
 import { Command, CommanderError } from "commander";
 import { printable } from "../base/index.ts";
 import { EXIT } from "./exit-codes.ts";
+import { HELP } from "./help.ts";
 import type { Host } from "./host.ts";
 import { Output } from "./output/output.ts";
 import { Terminal } from "./output/terminal.ts";
@@ -112,6 +113,7 @@ async function buildProgram(
     .description("A distributed commit log.")
     .version(version(), "-V, --version", "print the version")
     .exitOverride()
+    .configureHelp(HELP)
     .configureOutput({
       writeOut: (text) => help.write(text),
       writeErr: (text) => host.stderr.write(text),

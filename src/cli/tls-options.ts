@@ -1,5 +1,7 @@
+import { Option } from "commander";
 import type { Command } from "commander";
 import type { ClientTls } from "../client/index.ts";
+import { CONNECTION_OPTIONS } from "./help.ts";
 import type { CommonOptions, Context } from "./run.ts";
 import { pathVariable, typedPath, variable } from "./user-input.ts";
 
@@ -11,24 +13,19 @@ export interface TlsOptions extends CommonOptions {
   readonly tlsServerName?: string;
 }
 
+const TLS_FLAGS: Readonly<Record<string, string>> = {
+  "--tls-ca-file <file>":
+    "authority that signs the servers, in PEM; enables TLS (default: PROGLOG_TLS_CA_FILE)",
+  "--tls-cert-file <file>": "certificate of this client, in PEM (default: PROGLOG_TLS_CERT_FILE)",
+  "--tls-key-file <file>": "private key of --tls-cert-file, in PEM (default: PROGLOG_TLS_KEY_FILE)",
+  "--tls-server-name <name>":
+    "name in the server's certificate, if it differs from the address (default: PROGLOG_TLS_SERVER_NAME)",
+};
+
 export function addTlsOptions(command: Command): void {
-  command
-    .option(
-      "--tls-ca-file <file>",
-      "authority that signs the servers, in PEM; enables TLS (default: PROGLOG_TLS_CA_FILE)",
-    )
-    .option(
-      "--tls-cert-file <file>",
-      "certificate of this client, in PEM (default: PROGLOG_TLS_CERT_FILE)",
-    )
-    .option(
-      "--tls-key-file <file>",
-      "private key of --tls-cert-file, in PEM (default: PROGLOG_TLS_KEY_FILE)",
-    )
-    .option(
-      "--tls-server-name <name>",
-      "name in the server's certificate, if it differs from the address (default: PROGLOG_TLS_SERVER_NAME)",
-    );
+  for (const [flags, text] of Object.entries(TLS_FLAGS)) {
+    command.addOption(new Option(flags, text).helpGroup(CONNECTION_OPTIONS));
+  }
 }
 
 /** The files from flags, else from variables such as `PROGLOG_TLS_CA_FILE`. Undefined: plaintext. */

@@ -177,7 +177,8 @@ async function commandTable(): Promise<string> {
     const words = command.registeredArguments.map((argument) => {
       return argument.required ? ` <${argument.name()}>` : ` [${argument.name()}]`;
     });
-    const own = command.options.filter(({ flags, long, description }) => {
+    const own = command.options.filter(({ flags, long, description, hidden }) => {
+      if (hidden) return false;
       const isSetting = /^(?:agent|dev)$/.test(path) && settings.has(long ?? "");
       return !isSetting && !inOtherTables.has(`${flags} ${description}`) && flags !== "--json";
     });

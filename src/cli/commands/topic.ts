@@ -3,7 +3,12 @@ import type { Command } from "commander";
 import { DEFAULT_PARTITIONS, GROUPS_TOPIC, ProglogError, retentionOf } from "../../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../../client/index.ts";
 import { addressOf, connectTo, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
-import { addOperatorCommand, clientOf, setting } from "../operator.ts";
+import {
+  addOperatorCommand,
+  clientOf,
+  retentionBytesOption,
+  retentionOption,
+} from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
 import { counted } from "../output/counted.ts";
 import { table } from "../output/table.ts";
@@ -105,31 +110,20 @@ export function define(command: Command, run: Run): void {
 
 function addSettings(command: Command, partitions: string): void {
   command
-    .option("--partitions <number>", partitions, wholeNumber(1, UINT32_MAX))
-    .option(
-      "--retention <duration>",
-      "remove records that are older than this, like 7d; 0: keep them for ever",
-      withUnit,
+    .option("-p, --partitions <number>", partitions, wholeNumber(1, UINT32_MAX))
+    .addOption(
+      retentionOption("remove records that are older than this, like 7d; 0: keep them for ever"),
     )
-    .option(
-      "--retention-bytes <size>",
-      "remove the oldest records of a partition that is larger than this, like 10GB; 0: no limit",
-      setting("retentionBytes"),
+    .addOption(
+      retentionBytesOption(
+        "remove the oldest records of a partition that is larger than this, like 10GB; 0: no limit",
+      ),
     )
     .option(
       "--set <name=value>",
       "a setting with Kafka's name; can be repeated; an empty value removes it",
       pair,
     );
-}
-
-/** A number alone would mean milliseconds, so `30` instead of `30d` would delete all records. */
-function withUnit(text: string): number {
-  const ms = setting("retentionMs")(text);
-  if (Number(text) !== 0 && !/[a-z]/.test(text)) {
-    throw new InvalidArgumentError("It needs a unit: ms, s, m, h, d or w.");
-  }
-  return ms;
 }
 
 function pair(text: string, before: TopicSettings = {}): TopicSettings {

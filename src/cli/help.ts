@@ -1,0 +1,25 @@
+/** The order of the options in the help of all commands. */
+import { Help } from "commander";
+import type { Command, HelpConfiguration, Option } from "commander";
+
+/** The heading of the options that say how to reach a server. */
+export const CONNECTION_OPTIONS = "Connection options:";
+
+const COMMON_FLAGS: readonly string[] = ["--json", "--help"];
+
+/** A command's own options come first, in whatever order they were added. */
+export const HELP: HelpConfiguration = {
+  visibleOptions(this: Help, command: Command): Option[] {
+    const options = Help.prototype.visibleOptions.call(this, command);
+    return options.toSorted((a, b) => rankOf(a) - rankOf(b));
+  },
+  // Commander would order the groups by all options as they were added.
+  groupItems(this: Help, _added, visible, groupOf) {
+    return new Help().groupItems(visible, visible, groupOf);
+  },
+};
+
+function rankOf({ helpGroupHeading, long = "" }: Option): number {
+  if (helpGroupHeading === CONNECTION_OPTIONS) return 2;
+  return COMMON_FLAGS.includes(long) ? 1 : 0;
+}
