@@ -4,7 +4,8 @@ import { describe, test } from "node:test";
 import { ProglogError } from "../base/index.ts";
 import { AuthorizedCaller, Authorizer } from "./authorizer.ts";
 import type { Identity } from "./identity.ts";
-import { DEFAULT_MODEL, parsePolicy } from "./policy/policy.ts";
+import { DEFAULT_MODEL } from "./policy/default-model.ts";
+import { parsePolicy } from "./policy/policy.ts";
 
 const PRODUCE = ["produce"] as const;
 const USE = ["produce", "consume"] as const;

@@ -32,7 +32,8 @@ export {
   type IdentityRules,
 } from "./identity.ts";
 export { readAuthorities, readPair, type PemSource } from "./pem.ts";
-export { DEFAULT_MODEL, parsePolicy, type Policy } from "./policy/policy.ts";
+export { DEFAULT_MODEL } from "./policy/default-model.ts";
+export { parsePolicy, type Policy } from "./policy/policy.ts";
 export { Reloaded } from "./reloaded.ts";
 export { Passwords } from "./sasl.ts";
 export { openTlsFiles, type TlsMaterial } from "./tls.ts";

@@ -15,6 +15,7 @@ const TOPIC_ID = 7;
 
 /** `default` and `orders` have any number of partitions, which all end at 1,000. */
 const topics = {
+  listed: { named: () => undefined },
   withId: (id: number) => ({ 0: { name: "default" }, [TOPIC_ID]: { name: "orders" } })[id],
   partition: ({ topic }: { topic: string }) => ({ topic, lowestOffset: 0, highWatermark: END }),
 } as unknown as Topics;

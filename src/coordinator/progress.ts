@@ -72,12 +72,23 @@ export class ProgressReader {
   #progressOf(groupId: string, place: GroupPartition, member: string | null): Progress | undefined {
     const { topicId, partition } = place;
     const topic = this.#topics.withId(topicId)?.name;
-    const log = topic === undefined ? undefined : this.#topics.partition({ topic, partition });
-    if (log === undefined) return undefined;
-    const { lowestOffset, highWatermark: end } = log;
+    const range = topic === undefined ? undefined : this.#rangeOf(topic, partition);
+    if (topic === undefined || range === undefined) return undefined;
+    const { lowestOffset, nextOffset: end } = range;
     const committed = positionOf(this.#table.offset(groupId, place));
     // A client can commit an offset that does not exist yet.
     const lagRecords = Math.max(0, end - Math.max(lowestOffset, committed ?? 0));
-    return { topic: log.topic, partition, committed, end, lagRecords, member };
+    return { topic, partition, committed, end, lagRecords, member };
+  }
+
+  /** From the list if possible: a reader for each of 100,000 partitions would stay in memory. */
+  #rangeOf(
+    topic: string,
+    partition: number,
+  ): { readonly lowestOffset: number; readonly nextOffset: number } | undefined {
+    const listed = this.#topics.listed.named(topic);
+    if (listed !== undefined) return listed.partitions[partition];
+    const reader = this.#topics.partition({ topic, partition });
+    return reader && { lowestOffset: reader.lowestOffset, nextOffset: reader.highWatermark };
   }
 }

@@ -1,10 +1,12 @@
 /** `default` is an ordinary topic, apart from the differences that are tested here. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { DEFAULT_TARGET, encodeBatch, topicEpochOf } from "../base/index.ts";
 import { ClusterLog } from "./cluster-log.ts";
 import type { Replica } from "./replica.ts";
 import { record, rejects, startFixture } from "./testing/harness.ts";
+import { withReplica } from "./testing/sole-voter.ts";
 
 function topicsOf(replica: Replica): ClusterLog {
   const gate = { enter: () => undefined, leave: () => undefined };
@@ -56,3 +58,18 @@ test("default has no part in an append to several topics", async () => {
   const batches = [{ to: DEFAULT_TARGET, batch: encodeBatch([record], { nowMs: 0 }) }];
   await rejects(topicsOf(replica).appendAll(batches), "INVALID_ARGUMENT", true);
 });
+
+test("a partition whose creation is not committed has no records to remove", () =>
+  withReplica(async (replica, log) => {
+    const orders = { topic: "orders", partition: 0 };
+    const created = replica.changeTopic({ kind: "create", name: "orders" });
+    for (let turns = 0; log.topics.named("orders") === undefined && turns < 1_000; turns++) {
+      await nextTurn();
+    }
+    assert.equal(replica.topicTable.named("orders"), undefined);
+    await Promise.all([
+      replica.removeBefore(orders, 0),
+      assert.rejects(replica.removeBefore(orders, 1), { code: "OFFSET_OUT_OF_RANGE" }),
+    ]);
+    await created;
+  }));

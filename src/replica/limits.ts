@@ -14,11 +14,6 @@ export const roundProposalsMax = 2_048;
 /** The interval of checks for aborted appends. */
 export const abandonedSweepIntervalMs = 10;
 
-/** The timing of Raft. */
-export const tickMs = 10;
-export const heartbeatTicks = 5;
-/** Time without a leader before a campaign: random, one to two times this (250 to 500 ms). */
-export const electionTimeoutTicks = 25;
 /** Unacknowledged appends to one follower, by number and by bytes. */
 export const raftInflightMessagesMax = 64;
 export const raftInflightBytesMax: number = 8 * MiB;

@@ -23,7 +23,7 @@ import type {
   TargetedBatch,
   TopicPartition,
 } from "../base/index.ts";
-import { checkErasure, Partitions, tryErasure } from "../log/index.ts";
+import { checkErasure, partitionNamed, Partitions, tryErasure } from "../log/index.ts";
 import type {
   CommittedPartition,
   OffsetRange,
@@ -416,8 +416,11 @@ export class Replica implements AsyncDisposable {
   async removeBefore(of: TopicPartition, offset: number): Promise<void> {
     checkOffset(offset);
     const records = this.partitions.find(of, this.#options.log.topics);
-    if (offset > records.highWatermark) throw offsetOutOfRange(offset, records);
-    await this.#retention.removeBefore(records, offset);
+    // A partition has no records until its creation is committed.
+    const isCommitted = partitionNamed(this.topicTable, of)?.topicId === records.topicId;
+    const range = isCommitted ? records : { lowestOffset: 0, highWatermark: 0 };
+    if (offset > range.highWatermark) throw offsetOutOfRange(offset, range);
+    if (isCommitted) await this.#retention.removeBefore(records, offset);
   }
 
   /**

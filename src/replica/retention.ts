@@ -1,4 +1,4 @@
-import { ProglogError } from "../base/index.ts";
+import { assert, DEFAULT_TOPIC_ID, ProglogError } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { emptiedTopics, encodeRemovals } from "../log/index.ts";
 import type { Erasure, LogStart, PartitionRecords, Removal } from "../log/index.ts";
@@ -67,8 +67,9 @@ export class Retention {
 
   /** Removes the records of a partition below `offset`, which must be committed. */
   async removeBefore(records: PartitionRecords, offset: number): Promise<void> {
+    if (records.topicId === DEFAULT_TOPIC_ID) return this.#startDefaultAt(offset);
     const row = this.#log.topics.partition(records);
-    if (row === undefined) return this.#startDefaultAt(offset);
+    assert(row !== undefined, "the caller has just found the partition");
     if (offset <= records.lowestOffset) return;
     await this.#remove([await this.#log.removalBefore(row, offset)]);
   }

@@ -459,8 +459,9 @@ function topicOf({ log = "" }: CommonFields): string | undefined {
 }
 
 /** Throws like `partitionIn`. */
-function partitionOf({ log = "", topic = log, partition }: CommonFields): TopicPartition {
-  return partitionIn({ log: topic, partition });
+function partitionOf({ log = "", topic, partition = 0 }: CommonFields): TopicPartition {
+  // Only in the field `log` does an empty name mean `default`.
+  return topic === "" ? { topic, partition } : partitionIn({ log: topic ?? log, partition });
 }
 
 function unknownMember(name: string): ProglogError {

@@ -4,11 +4,12 @@ import fc from "fast-check";
 import { BOOK_MODEL, BOOK_POLICY } from "../../../test/support/credentials.ts";
 import { ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
+import { DEFAULT_MODEL } from "./default-model.ts";
 import { PolicyEnforcer } from "./enforcer.ts";
 import { LineIndex } from "./line-index.ts";
 import { parseLines } from "./lines.ts";
 import { parseModel } from "./model.ts";
-import { ACTIONS, DEFAULT_MODEL, parsePolicy } from "./policy.ts";
+import { ACTIONS, parsePolicy } from "./policy.ts";
 
 describe("policy", () => {
   test("the book's files allow exactly what their lines say", async () => {

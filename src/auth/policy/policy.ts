@@ -15,20 +15,6 @@ import type { UnmatchedLine } from "./warnings.ts";
 
 export { ACTIONS, type Action } from "./fields.ts";
 
-/** The model of the book: subject, object and action must each be equal. */
-export const DEFAULT_MODEL = `[request_definition]
-r = sub, obj, act
-
-[policy_definition]
-p = sub, obj, act
-
-[policy_effect]
-e = some(where (p.eft == allow))
-
-[matchers]
-m = r.sub == p.sub && r.obj == p.obj && r.act == p.act
-`;
-
 /** Lines of a new policy that are tried before it is used. */
 const TRIALS_MAX = 20;
 /** A subject that probably no line names, so that a decision about it evaluates all lines. */

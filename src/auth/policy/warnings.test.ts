@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { DEFAULT_MODEL, parsePolicy } from "./policy.ts";
+import { DEFAULT_MODEL } from "./default-model.ts";
+import { parsePolicy } from "./policy.ts";
 
 const withDeny = (matcher: string): string =>
   DEFAULT_MODEL.replace("p = sub, obj, act", "p = sub, obj, act, eft")

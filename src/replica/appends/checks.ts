@@ -29,7 +29,11 @@ const SEQUENCE_MAX = 2_147_483_647;
  * own, and a leader of 0.1.0 rejects a forwarded target.
  */
 export function leaderTarget(to: AppendTarget | undefined): AppendTarget | undefined {
-  return to?.topic === DEFAULT_TOPIC ? undefined : to;
+  return isForDefault(to) ? undefined : to;
+}
+
+function isForDefault(to: TopicPartition | undefined): boolean {
+  return to === undefined || to.topic === DEFAULT_TOPIC;
 }
 
 /**
@@ -37,7 +41,7 @@ export function leaderTarget(to: AppendTarget | undefined): AppendTarget | undef
  * a partition that `default` does not have.
  */
 export function checkConditions({ to, stamp, expectedOffset }: AppendOptions): void {
-  if (to !== undefined && to.partition !== 0 && leaderTarget(to) === undefined) {
+  if (to !== undefined && to.partition !== 0 && isForDefault(to)) {
     throw unknownPartition(to, 1);
   }
   if (expectedOffset !== undefined && !isWhole(expectedOffset, Number.MAX_SAFE_INTEGER)) {
@@ -68,7 +72,7 @@ const UNCHECKED_CODECS: ReadonlySet<number> = new Set([
  * clients cannot read them.
  */
 function mustInflate(batch: Uint8Array, to: TopicPartition | undefined): boolean {
-  const isTopic = leaderTarget(to) !== undefined;
+  const isTopic = !isForDefault(to);
   return isCompressed(batch) && !(isTopic && UNCHECKED_CODECS.has(batchCodec(batch)));
 }
 
@@ -100,7 +104,7 @@ export function checkBatches(batches: readonly TargetedBatch[]): UncheckedBatch[
   let bytes = 0;
   const unchecked: UncheckedBatch[] = [];
   for (const { to, batch, expectedOffset } of batches) {
-    if (leaderTarget(to) === undefined) {
+    if (isForDefault(to)) {
       throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
     }
     checkConditions({ expectedOffset });
