@@ -41,6 +41,8 @@ export const callersHeapShare = 0.375;
 export const answersBytesMin: number = 64 * KiB;
 /** Such answers per check. A client may read one stream only after data of another. */
 export const answersForcedPerCheck = 8;
+/** After answers of this size, a connection gets further ones in the next event loop turn. */
+export const answersBytesPerTurn: number = 8 * MiB;
 /** The time from a revoked permission to closing a stream whose client does not read. */
 export const revokedLingerMs = 500;
 /** The interval and the timeout of pings on gRPC connections without traffic. */

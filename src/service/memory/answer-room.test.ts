@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import * as limits from "../limits.ts";
 import { AnswerRoom } from "./answer-room.ts";
 import { Meter } from "./meter.ts";
@@ -18,24 +19,26 @@ function open(meter: Meter = new Meter({ bytesMax: 64 * MIB })): Connection {
 }
 
 /** Reserves and fills places of 1 MiB until there is no more room. */
-function fill({ account, room }: Connection): number {
+async function fill({ account, room }: Connection): Promise<number> {
   let count = 0;
   for (; room.reserve(); count++) {
     account.holdAnswer(MIB);
     room.release();
+    await nextTurn();
   }
   return count;
 }
 
-test("one connection fills half of the memory, others share the rest, and each has room for one answer", () => {
+test("one connection fills half of the memory, others share the rest, and each has room for one answer", async () => {
   const meter = new Meter({ bytesMax: 64 * MIB });
-  const filled = Array.from({ length: 7 }, () => fill(open(meter)));
+  const filled: number[] = [];
+  for (let count = 0; count < 7; count++) filled.push(await fill(open(meter)));
   assert.deepEqual(filled, [32, 16, 8, 4, 2, 1, 1]);
 });
 
 test("a waiting answer is produced after another was sent, and a call that ends stops waiting", async () => {
   const connection = open();
-  fill(connection);
+  await fill(connection);
   const calls = [new AbortController(), new AbortController(), new AbortController()] as const;
   const made: number[] = [];
   const answers = calls.map(({ signal }, at) =>
@@ -59,11 +62,44 @@ test("a waiting answer is produced after another was sent, and a call that ends 
   assert.equal(connection.account.unread, 32 * MIB);
 });
 
-test("a connection that reads nothing gets some answers without room", () => {
+test("a connection that reads nothing gets some answers without room", async () => {
   const { account, room } = open();
-  fill({ account, room });
+  await fill({ account, room });
   let count = 0;
   for (let waiting = 0; waiting < 100; waiting++) room.wait(() => (count += 1));
   room.force();
   assert.equal(count, limits.answersForcedPerCheck);
+});
+
+/** Requests answers of 1 MiB, one after the other. The result has the number produced so far. */
+function request({ account, room }: Connection, count: number): { produced: number } {
+  const state = { produced: 0 };
+  const produce = (): void => {
+    state.produced += 1;
+    account.holdAnswer(MIB);
+    room.release();
+  };
+  for (let at = 0; at < count; at++) {
+    if (room.reserve()) produce();
+    else room.wait(() => queueMicrotask(produce));
+  }
+  return state;
+}
+
+test("large answers are produced over several turns of the event loop", async () => {
+  const state = request(open(new Meter({ bytesMax: 1_024 * MIB })), 100);
+  for (let turn = 1; turn <= 100; turn++) {
+    assert.ok(state.produced * MIB <= turn * 2 * limits.answersBytesPerTurn, `turn ${turn}`);
+    await nextTurn();
+  }
+  assert.equal(state.produced, 100);
+});
+
+test("a closed connection gets none of the answers that wait", async () => {
+  const connection = open();
+  const state = request(connection, 100);
+  const { produced } = state;
+  connection.account.close();
+  await nextTurn();
+  assert.equal(state.produced, produced);
 });

@@ -10,16 +10,24 @@ import type { Account } from "./meter.ts";
  * A connection may hold as much memory as is still free for all connections. One connection alone
  * fills half of it, several share it, and the next one always has room. A connection that holds
  * almost nothing always has room.
+ *
+ * That half can be hundreds of megabytes, which take seconds to copy. So a connection gets only
+ * `limits.answersBytesPerTurn` in one turn of the event loop.
  */
 export class AnswerRoom {
   readonly #account: Account;
   readonly #waiting = new LinkedList<Waiter>();
   /** Reserved places whose answers are not counted yet. */
   #places = 0;
+  /** The unsent bytes of the account when they were last read. */
+  #unread = 0;
+  /** The bytes of answers since the last wait for a turn. */
+  #producedBytes = 0;
+  #isTurnAwaited = false;
 
   constructor(account: Account) {
     this.#account = account;
-    account.onSent = () => this.#admitWaiting();
+    account.onSent = () => this.#admitWaiting(1);
   }
 
   /**
@@ -27,7 +35,7 @@ export class AnswerRoom {
    * false, call `wait`.
    */
   reserve(): boolean {
-    if (!this.#waiting.empty || this.#isFull()) return false;
+    if (!this.#waiting.empty || this.#isFull() || this.#isTurnOver()) return false;
     this.#places += 1;
     return true;
   }
@@ -41,7 +49,7 @@ export class AnswerRoom {
 
   release(): void {
     this.#places -= 1;
-    this.#admitWaiting();
+    this.#admitWaiting(1);
   }
 
   /**
@@ -79,13 +87,36 @@ export class AnswerRoom {
   }
 
   #isFull(): boolean {
-    const { unread, meter } = this.#account;
+    const { unread, meter, isClosed } = this.#account;
+    // A closed account counts no answers, so it would never fill up.
+    if (isClosed) return true;
     const coming = this.#places * limits.recordBytesMax;
     return unread + coming >= Math.max(limits.answersBytesMin, meter.free - coming);
   }
 
-  #admitWaiting(): void {
-    while (!this.#waiting.empty && !this.#isFull()) this.#admit();
+  #isTurnOver(): boolean {
+    return this.#producedBytes >= limits.answersBytesPerTurn;
+  }
+
+  /** The size of an answer is known only afterwards, so only a few are admitted at once. */
+  #admitWaiting(countMax: number): void {
+    const { unread } = this.#account;
+    this.#producedBytes += Math.max(0, unread - this.#unread);
+    this.#unread = unread;
+    for (let count = 0; count < countMax && this.#mayAdmit() && !this.#isTurnOver(); count++) {
+      this.#admit();
+    }
+    if (this.#isTurnAwaited || !(this.#isTurnOver() || this.#mayAdmit())) return;
+    this.#isTurnAwaited = true;
+    setImmediate(() => {
+      this.#isTurnAwaited = false;
+      this.#producedBytes = 0;
+      this.#admitWaiting(limits.answersBytesPerTurn / limits.recordBytesMax);
+    });
+  }
+
+  #mayAdmit(): boolean {
+    return !this.#waiting.empty && !this.#isFull();
   }
 
   #admit(): void {
