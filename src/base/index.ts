@@ -82,6 +82,7 @@ export { TableUsage } from "./table-usage.ts";
 export * from "./input/text.ts";
 export * from "./topic.ts";
 export {
+  checkNewTopicSettings,
   checkTopicSettings,
   DEFAULT_PARTITIONS,
   EFFECTIVE_SETTINGS,
@@ -94,6 +95,8 @@ export {
   settingsFromStore,
   settingsToStore,
   topicSettingNames,
+  topicSettingNotices,
+  unknownTopicSetting,
   type StoredSettingName,
   type TopicRetentionRule,
 } from "./topic-settings.ts";

@@ -1,4 +1,5 @@
 import { ProglogError } from "./errors.ts";
+import { nearest } from "./input/nearest.ts";
 import { batchBytesMax, topicSettingsBytesMax } from "./limits.ts";
 import type { TopicSettings } from "./topic.ts";
 
@@ -223,6 +224,66 @@ function checkValue(name: string, value: unknown): string {
   throw invalid(
     `the setting ${name} of a topic must be ${setting.what}, not "${value.slice(0, 100)}"`,
   );
+}
+
+/** Kafka's settings that only limit how late retention may be, with the unit of their values. */
+const SEGMENT_UNITS: ReadonlyMap<string, string> = new Map([
+  ["segment.ms", "milliseconds"],
+  ["segment.bytes", "bytes"],
+]);
+
+const KNOWN_NAMES: ReadonlySet<string> = new Set(topicSettingNames());
+
+/** `retention.ms`, `retention_ms` and `retentionMs` have the same letters. */
+function lettersOf(name: string): string {
+  return name.toLowerCase().replace(/[\s._-]/g, "");
+}
+
+const EFFECTIVE_BY_LETTERS: ReadonlyMap<string, string> = new Map(
+  [...BY_NAME.keys()].map((name) => [lettersOf(name), name]),
+);
+
+/**
+ * Throws `INVALID_ARGUMENT` for a setting that was meant to have an effect, and would have none: a
+ * name that is at most one letter from an effective one, or a value that retention would ignore.
+ * Programs also store names of their own, and what a topic has already (`present`) stays valid.
+ */
+export function checkNewTopicSettings(settings: TopicSettings, present: TopicSettings = {}): void {
+  for (const [name, value] of Object.entries(settings)) {
+    if (value === "" || present[name] === value) continue;
+    const unit = SEGMENT_UNITS.get(name);
+    if (unit !== undefined && Number.isNaN(Number(value))) {
+      throw invalid(
+        `the setting ${name} of a topic must be a number of ${unit}, not "${value.slice(0, 100)}"`,
+      );
+    }
+    if (KNOWN_NAMES.has(name) || Object.hasOwn(present, name)) continue;
+    const letters = nearest(lettersOf(name), EFFECTIVE_BY_LETTERS.keys(), 1);
+    const meant = EFFECTIVE_BY_LETTERS.get(letters ?? "");
+    // Beside the right name, it is a note of the program, and the setting has its effect.
+    if (meant !== undefined && !Object.hasOwn(settings, meant))
+      throw invalid(unknownTopicSetting(name, meant));
+  }
+}
+
+/** Says that a name is unknown, with the nearest known one. */
+export function unknownTopicSetting(
+  name: string,
+  meant: string | undefined = nearest(name, KNOWN_NAMES),
+): string {
+  const hint = meant === undefined ? "" : ` (did you mean ${meant}?)`;
+  return `there is no setting "${name}" of a topic${hint}`;
+}
+
+/** One sentence for each setting that is only stored. An empty value removes a setting, and has none. */
+export function topicSettingNotices(settings: TopicSettings): string[] {
+  return Object.entries(settings)
+    .filter(([name, value]) => value !== "" && !BY_NAME.has(name) && !SEGMENT_UNITS.has(name))
+    .map(([name]) =>
+      KNOWN_NAMES.has(name)
+        ? `Kafka's setting ${name} is stored, and has no effect here`
+        : `${unknownTopicSetting(name)}: it is stored, and has no effect`,
+    );
 }
 
 const EXACT = ".exact";

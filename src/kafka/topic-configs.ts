@@ -1,4 +1,9 @@
-import { EFFECTIVE_SETTINGS, settingInteger, topicSettingNames } from "../base/index.ts";
+import {
+  EFFECTIVE_SETTINGS,
+  settingInteger,
+  topicSettingNames,
+  unknownTopicSetting,
+} from "../base/index.ts";
 import type { StoredSettingName } from "../base/index.ts";
 import * as limits from "./limits.ts";
 
@@ -129,7 +134,7 @@ export function configProblem(
 ): string | undefined {
   if (UNLISTED.has(name)) return undefined;
   const known = TOPIC_CONFIGS.get(name);
-  if (known === undefined) return `there is no setting "${name}" of a topic`;
+  if (known === undefined) return unknownTopicSetting(name);
   const problem = known.problem(value.trim());
   if (problem !== undefined) return `${name} cannot be "${value}": ${problem}`;
   if (name !== "min.insync.replicas") return undefined;

@@ -119,6 +119,34 @@ test("settings and partitions change, and a topic created twice at once exists o
     await rejects(fewer, "INVALID_ARGUMENT", true);
   }));
 
+test("a near miss of a setting with an effect is rejected, and other names are stored", () =>
+  withReplica(async (replica) => {
+    const create = (settings: Record<string, string>): Promise<void> =>
+      replica.changeTopic({ kind: "create", name: "orders", settings });
+    for (const name of [
+      "retention.sm",
+      "retention_ms",
+      "retention-ms",
+      "Retention.ms",
+      "retentionMs",
+    ])
+      await assert.rejects(create({ [name]: "1" }), /did you mean retention\.ms\?/, name);
+    await assert.rejects(create({ "retention.byte": "1" }), /did you mean retention\.bytes\?/);
+    await assert.rejects(create({ "cleanup.polcy": "compact" }), /did you mean cleanup\.policy/);
+    await assert.rejects(create({ "segment.ms": "1h" }), /segment\.ms .* number of milliseconds/);
+    const own = { "retention.id": "7", "local.retention.ms": "x", retention_ms: "1" };
+    await create({ ...own, "retention.ms": "-1" });
+    const set = (settings: Record<string, string>): Promise<void> =>
+      replica.changeTopic({ kind: "set", name: "orders", settings });
+    await assert.rejects(set({ retention_bytes: "1" }), /did you mean retention\.bytes/);
+    // Now the topic has only the misspelt name, as release 0.2.0 has stored it.
+    await set({ "retention.ms": "" });
+    await set({ retention_ms: "2", team: "shop" });
+    await set({ retention_ms: "", "retention.sm": "" });
+    const names = Object.keys(replica.topicTable.named("orders")?.settings ?? {});
+    assert.deepEqual(names.sort(), ["local.retention.ms", "retention.id", "team"]);
+  }));
+
 test("a producer's sequences are separate in each partition, and repetitions are recognised", () =>
   withReplica(async (replica, log) => {
     const { id, epoch } = await replica.createProducer("p");

@@ -1,6 +1,9 @@
 /** The known word that is most similar to a mistyped one; undefined if none is similar enough. */
-export function nearest(word: string, known: Iterable<string>): string | undefined {
-  const distanceMax = Math.max(2, Math.floor(word.length / 3));
+export function nearest(
+  word: string,
+  known: Iterable<string>,
+  distanceMax: number = Math.max(2, Math.floor(word.length / 3)),
+): string | undefined {
   let best: string | undefined;
   let bestDistance = distanceMax + 1;
   for (const candidate of known) {

@@ -1,4 +1,5 @@
 import {
+  checkNewTopicSettings,
   checkPartitionCount,
   checkTopicName,
   checkTopicSettings,
@@ -46,6 +47,7 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
     const { partitions = DEFAULT_PARTITIONS } = request;
     checkPartitionCount(partitions);
     const settings = checkTopicSettings(request.settings ?? {});
+    checkNewTopicSettings(settings);
     checkRoom(topics, partitions);
     return { kind: "create", name, partitions, settings };
   }
@@ -81,6 +83,7 @@ function planSettings(
   // An empty `cleanup.policy` keeps all records, and must survive if a program writes back what it has read.
   const isRemoved = (name: string): boolean => changed[name] === "" && topic.settings[name] !== "";
   const settings = checkTopicSettings(Object.fromEntries(all.filter(([name]) => !isRemoved(name))));
+  checkNewTopicSettings(settings, topic.settings);
   const isSame =
     partitions === count &&
     JSON.stringify(sorted(settings)) === JSON.stringify(sorted(topic.settings));
