@@ -4,7 +4,7 @@ import type { Agent, AgentConfig, AgentOptions } from "../agent/index.ts";
 import { formatAddress } from "../base/index.ts";
 import type { ProglogError } from "../base/index.ts";
 import type { Context } from "./run.ts";
-import { aborted, sayKafkaAddresses, sayVariables, untilSignal } from "./serve.ts";
+import { aborted, sayKafkaAddresses, sayVariables, suggest, untilSignal } from "./serve.ts";
 import type { ClientAccess } from "./serve.ts";
 import { version } from "./version.ts";
 
@@ -43,6 +43,8 @@ export async function serveCluster(
       if (access !== undefined && first !== undefined)
         sayVariables(context.terminal, first, access);
       announce(context, agents, config);
+      if (first !== undefined && !isJson(context, config))
+        suggest(context.terminal, first, config, access?.curl);
       await aborted(context.signal);
       if (!isJson(context, config))
         context.terminal.say("shutting down: running calls are completed");

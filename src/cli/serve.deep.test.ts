@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync } from "node:fs";
+import { existsSync, writeFileSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { connect as connectSocket, createServer } from "node:net";
 import type { AddressInfo } from "node:net";
@@ -42,9 +42,11 @@ describe("agent", () => {
     assert.equal(existsSync(join(dataDir, "meta.json")), true);
     const [, command = ""] = await run.says(/^proglog: try: curl -X POST (.*)$/m);
     const [, address, body] = /^(\S+) -d '(.*)'$/.exec(command) ?? [];
-    assert.equal(address, http);
-    const answer = await fetch(`http://${http}`, { method: "POST", body: body ?? "" });
-    assert.deepEqual(await answer.json(), { offset: 0 });
+    assert.equal(address, `${http}/v1/records`);
+    await fetch(`http://${address}`, { method: "POST", body: body ?? "" });
+    const [, read = ""] = await run.says(/^proglog: then: curl (\S+)$/m);
+    assert.match(await (await fetch(`http://${read}`)).text(), /"value":"hello"/);
+    await run.says(/for Kafka clients, start with --kafka-port/);
     run.signal("SIGTERM");
     const { code, stdout, stderr } = await run.ended;
     assert.deepEqual({ code, stdout }, { code: 0, stdout: "" });
@@ -92,6 +94,27 @@ describe("agent", () => {
     const { code, stderr } = await run.ended;
     assert.equal(code, 0);
     assert.doesNotMatch(stderr, /curl/);
+  });
+
+  test("with an access list and no certificates, Kafka clients with a password are not said to be denied", async (t) => {
+    const folder = makeFolder(t);
+    const [policy, users] = [join(folder, "policy.csv"), join(folder, "users")];
+    writeFileSync(policy, "p, reports, *, consume\n");
+    writeFileSync(users, "");
+    const flags = [
+      "--acl-policy-file",
+      policy,
+      "--kafka-users-file",
+      users,
+      "--kafka-port",
+      "auto",
+    ];
+    const run = beginCli([...agentIn(folder), ...flags], FREE_PORTS);
+    await serverOf(run);
+    run.signal("SIGTERM");
+    const { stderr } = await run.ended;
+    assert.match(stderr, /says what Kafka clients with a password may do; without TLS/);
+    assert.doesNotMatch(stderr, /all calls are denied|by a certificate/);
   });
 
   test("a signal during the start also exits with 0, and leaves no log", async (t) => {

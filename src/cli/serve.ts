@@ -72,9 +72,12 @@ export function sayVariables(
   { rpcAddress }: Agent,
   { variables }: ClientAccess,
 ): void {
-  // The certificate has the name localhost, but not 0.0.0.0 or ::.
-  const address = rpcAddress.replace(/^(?:0\.0\.0\.0|\[::\]):/, "localhost:");
-  terminal.say(`to connect as root: export PROGLOG_ADDRESS=${address} ${variables}`);
+  terminal.say(`to connect as root: export PROGLOG_ADDRESS=${local(rpcAddress)} ${variables}`);
+}
+
+/** The address for a client on this machine. Certificates have the name localhost, but not 0.0.0.0 or ::. */
+function local(address: string): string {
+  return address.replace(/^(?:0\.0\.0\.0|\[::\]):/, "localhost:");
 }
 
 function warnAndAnnounceAccess(terminal: Terminal, config: AgentConfig): void {
@@ -106,39 +109,44 @@ export function sayKafkaAddresses(terminal: Terminal, addresses: readonly string
   terminal.say(`Kafka clients connect to ${addresses.join(",")}`);
 }
 
-/** Prints a command that appends a first record, if it is known how a client may do so. */
-function suggest(
+/** Prints how to append and read a first record, if it is known how a client may do so. */
+export function suggest(
   terminal: Terminal,
-  { httpAddress, rpcAddress }: Agent,
+  { httpAddress, rpcAddress, kafkaAddress }: Agent,
   config: AgentConfig,
   curlOptions: string | undefined,
 ): void {
-  const address = httpAddress ?? rpcAddress;
+  const address = local(httpAddress ?? rpcAddress);
   const isOpen = config.serverTlsCertFile === "" && config.aclPolicyFile === "";
   if (!isOpen && curlOptions === undefined) return;
   const target = curlOptions === undefined ? address : `${curlOptions} https://${address}`;
-  const record = `'{"record":{"value":"TGV0J3MgR28gIzEK"}}'`;
-  terminal.say(`try: curl -X POST ${target} -d ${record}`);
+  terminal.say(`try: curl -X POST ${target}/v1/records -d '{"value":"hello"}'`);
+  terminal.say(`then: curl ${target}/v1/records`);
+  if (config.kafkaPort === 0) terminal.say("for Kafka clients, start with --kafka-port 9092");
+  if (kafkaAddress === undefined || !isOpen || config.kafkaUsersFile !== "") return;
+  const broker = local(kafkaAddress);
+  terminal.say(`or: kcat -b ${broker} -t default -C`);
+  terminal.say(`or, with kafkajs: new Kafka({ brokers: ["${broker}"] })`);
 }
 
 /** Prints in one line which clients have which permissions. */
 function announceAccess(terminal: Terminal, config: AgentConfig): void {
   const hasPolicy = config.aclPolicyFile !== "";
-  if (config.serverTlsCertFile === "") {
-    if (!hasPolicy)
-      terminal.say("no access list: every client that reaches the ports has all permissions");
-    else
-      terminal.warn(
-        "the access list needs TLS: without it, clients cannot be identified and all calls are denied",
-      );
-  } else if (config.serverTlsCaFile === "") {
-    const refused =
-      "the access list needs --server-tls-ca-file: without it, clients cannot be identified and all calls are denied";
-    if (hasPolicy) terminal.warn(refused);
-    else
-      terminal.warn(
-        "no --server-tls-ca-file: every client that reaches the ports has all permissions",
-      );
+  const hasUsers = config.kafkaUsersFile !== "";
+  const hasTls = config.serverTlsCertFile !== "";
+  const hasAuthority = config.serverTlsCaFile !== "";
+  if (hasPolicy && !hasAuthority) {
+    const needed = hasTls ? "--server-tls-ca-file" : "TLS";
+    terminal.warn(
+      hasUsers
+        ? `${config.aclPolicyFile} says what Kafka clients with a password may do; without ${needed}, clients of gRPC and HTTP cannot be identified and their calls are denied`
+        : `the access list needs ${needed}: without it, clients cannot be identified and all calls are denied`,
+    );
+  } else if (!hasAuthority) {
+    const ports = hasUsers ? "the ports for gRPC and HTTP" : "the ports";
+    const open = `every client that reaches ${ports} has all permissions`;
+    if (hasTls) terminal.warn(`no --server-tls-ca-file: ${open}`);
+    else terminal.say(`no access list: ${open}`);
   } else if (!hasPolicy) {
     terminal.say(
       "no access list: every client with a certificate of the authority has all permissions",
@@ -146,10 +154,9 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
   } else {
     terminal.say(`${config.aclPolicyFile} says what clients may do`);
   }
-  if (config.kafkaUsersFile === "") return;
-  terminal.say(
-    `Kafka clients authenticate by a certificate, or as a user in ${config.kafkaUsersFile}`,
-  );
+  if (!hasUsers) return;
+  const certificate = hasAuthority ? "by a certificate, or " : "";
+  terminal.say(`Kafka clients authenticate ${certificate}as a user in ${config.kafkaUsersFile}`);
 }
 
 function announceInJson({ terminal, pid }: Context, agent: Agent, waitsBecause?: string): void {

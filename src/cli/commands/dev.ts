@@ -32,7 +32,7 @@ export function define(command: Command, run: Run): void {
   command
     .option(
       "--replicas <number>",
-      `number of servers to start as one cluster in this process, up to ${REPLICAS_MAX}; each has ports 10 above those of the one before`,
+      `number of servers to start as one cluster in this process, up to ${REPLICAS_MAX}; each has ports 10 above those of the one before, but any free one for Kafka unless --kafka-port is a number`,
       "1",
     )
     .option(
