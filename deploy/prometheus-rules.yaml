@@ -92,6 +92,13 @@ groups:
           severity: warning
         annotations:
           summary: "The disk of {{ $labels.instance }} is full or will be soon; then appends are rejected"
+      - alert: ProglogTotalRetentionDiffers
+        expr: max by (job) (proglog_retention_total_bytes) != min by (job) (proglog_retention_total_bytes)
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The servers of {{ $labels.job }} differ in retention-total-bytes: another leader may delete more records"
       - alert: ProglogAppendsRefused
         expr: sum by (instance) (rate(proglog_append_failures_total{code="RESOURCE_EXHAUSTED"}[5m])) > 0
         for: 2m

@@ -124,6 +124,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const spans = new AppendSpans();
   let drain = (): Promise<void> => Promise.resolve();
   let collectLag = (): Promise<void> => Promise.resolve();
+  let rewriteGroups = (): Promise<void> => Promise.resolve();
   const { render } = telemetry;
   // Other gauges are set at once. The lag of many consumer groups takes several turns of the event loop.
   const metrics =
@@ -169,6 +170,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
       votersMin: config.autopilotVotersMin,
     },
     catchUpBytesPerSecond: config.catchUpBytesPerSecond,
+    totalRetention: { bytesMax: config.retentionTotalBytes, rewriteGroups: () => rewriteGroups() },
     timing: options.timing,
   });
   stops.started(() => cluster.close());
@@ -197,6 +199,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   });
   cluster.manageGroups(groups.admin);
   collectLag = () => groups.updateMetrics();
+  rewriteGroups = () => groups.rewrite();
   const listeners = new Listeners(config, {
     tails,
     name,

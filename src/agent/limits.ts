@@ -40,3 +40,6 @@ export const ownRemovalToldMsMax = 3_000;
 export const appendDrainAskedMsMax = 3_000;
 /** The time after which a server accepts appends again if its removal did not take place. */
 export const appendDrainMsMax = 10_000;
+
+/** The least `retention-total-bytes`, in segments. Whole ones are deleted, so a quarter of the records can go at once. */
+export const retentionTotalSegmentsMin = 4;

@@ -97,6 +97,7 @@ export class Status {
       log_lowest_offset: replica.lowestOffset,
       log_next_offset: replica.highWatermark,
       log_size_bytes: this.#data?.log.sizeBytes ?? 0,
+      retention_total_bytes: this.#config.retentionTotalBytes,
       log_segments: this.#data?.log.segmentCount ?? 0,
       log_reclaimable_bytes: removed?.reclaimableBytes ?? 0,
       log_pending_erasures: removed?.pendingErasures ?? 0,

@@ -42,9 +42,18 @@ export interface ClusterStatus {
   readonly term: number;
   readonly commitIndex: number;
   readonly lastIndex: number;
+  /** The offsets and the retention of the topic `default`. */
   readonly lowest: number;
   readonly next: number;
   readonly retention: RetentionSettings;
+  /** All topics, `default` included, on the server that answered. Absent if that is of 0.2.0 or earlier. */
+  readonly storage?: {
+    readonly topics: number;
+    readonly partitions: number;
+    readonly sizeBytes: number;
+    /** 0: no limit. */
+    readonly retentionTotalBytes: number;
+  };
   readonly damaged: boolean;
   readonly members: readonly ClusterMember[];
 }
@@ -283,7 +292,7 @@ function topicRequestOf(request: Named<TopicSettingsRequest>): Named<TopicSettin
 }
 
 function encodeStatus(status: ClusterStatus): Buffer {
-  const { clusterName, clusterId, answeredBy, leader, damaged } = status;
+  const { clusterName, clusterId, answeredBy, leader, damaged, storage } = status;
   return encode(wire.GetStatusResponseSchema, {
     clusterName,
     clusterId,
@@ -297,12 +306,20 @@ function encodeStatus(status: ClusterStatus): Buffer {
     next: BigInt(status.next),
     retention: retentionToWire(status.retention),
     members: status.members.map(memberToWire),
+    ...(storage !== undefined && {
+      storage: {
+        topics: storage.topics,
+        partitions: storage.partitions,
+        sizeBytes: BigInt(storage.sizeBytes),
+        retentionTotalBytes: BigInt(storage.retentionTotalBytes),
+      },
+    }),
   });
 }
 
 function decodeStatus(bytes: Uint8Array): ClusterStatus {
   const status = decode(wire.GetStatusResponseSchema, bytes);
-  const { clusterName, clusterId, answeredBy, leader, damaged } = status;
+  const { clusterName, clusterId, answeredBy, leader, damaged, storage } = status;
   return {
     clusterName,
     clusterId,
@@ -316,6 +333,14 @@ function decodeStatus(bytes: Uint8Array): ClusterStatus {
     next: safe(status.next, "next"),
     retention: retentionFromWire(status.retention),
     members: status.members.map(memberFromWire),
+    ...(storage !== undefined && {
+      storage: {
+        topics: storage.topics,
+        partitions: storage.partitions,
+        sizeBytes: safe(storage.sizeBytes, "size_bytes"),
+        retentionTotalBytes: safe(storage.retentionTotalBytes, "retention_total_bytes"),
+      },
+    }),
   };
 }
 

@@ -177,6 +177,16 @@ export class Coordinator {
     return names;
   }
 
+  /** Writes the whole table to the end of the log, so that the groups need no old segment. */
+  async rewrite(): Promise<void> {
+    const log = this.#log;
+    try {
+      await log?.writeTable();
+    } catch (error) {
+      if (this.#log === log) this.#beginAgain(error);
+    }
+  }
+
   /** Updates the metrics of the table, in which deleted topics may have made room. */
   updateUsage(): void {
     this.#log?.forgetDeletedTopics();

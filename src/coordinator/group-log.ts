@@ -54,6 +54,7 @@ export class GroupLog {
   #applied = 0;
   #bytesSinceTable = 0;
   #inFlight = 0;
+  #writingTable: Promise<void> | undefined;
   #hasIgnored = false;
   /** After a failed append, later ones are refused, and nothing is sent again by itself. */
   #stream: AppendStream = {};
@@ -98,13 +99,21 @@ export class GroupLog {
   }
 
   /** Appends the whole table and deletes the entries that it has. Rejects like `append`. */
-  async writeTable(): Promise<void> {
+  writeTable(): Promise<void> {
+    this.#writingTable ??= this.#writeTable().finally(() => (this.#writingTable = undefined));
+    return this.#writingTable;
+  }
+
+  async #writeTable(): Promise<void> {
     this.#bytesSinceTable = 0;
     this.forgetDeletedTopics();
     // Encoding a full table in one turn takes longer than an election timeout.
     for (const step of this.table.prepareEncoding()) await nextTurn(step);
+    // From the next turn on, each entry is either in flight or applied.
+    await nextTurn();
     this.#over.throwIfAborted();
-    const from = this.#applied;
+    // `#applied` is before the previous table if no entry has followed that.
+    const from = this.#inFlight === 0 ? this.#next : this.#applied;
     const encoded = this.table.encode();
     const count = Math.ceil(encoded.length / limits.groupEntryBytesMax);
     const writes = Array.from({ length: count }, (_, part) => {

@@ -1,4 +1,4 @@
-import { assert } from "../base/index.ts";
+import { assert, ProglogError } from "../base/index.ts";
 import type { GroupControl } from "../service/index.ts";
 import { GroupAccess } from "./admin-access.ts";
 import { GroupAdmin } from "./admin.ts";
@@ -16,17 +16,18 @@ export class GroupService {
   /** Answers the commands of operators, also without `start`. */
   readonly admin: GroupControl;
   readonly #options: GroupServiceOptions;
+  readonly #access: GroupAccess;
   readonly #lag: GroupLagMetrics;
   #coordinator: Coordinator | undefined;
 
   constructor(options: GroupServiceOptions) {
     this.#options = options;
     const { topics, observer, decodeAssignment } = options;
-    const access = new GroupAccess({
+    this.#access = new GroupAccess({
       running: () => this.#coordinator,
       open: () => new Coordinator(options),
     });
-    this.admin = new GroupAdmin(topics, access, decodeAssignment);
+    this.admin = new GroupAdmin(topics, this.#access, decodeAssignment);
     const table = () => this.#coordinator?.table;
     this.#lag = new GroupLagMetrics({ topics, observer, decodeAssignment, table });
   }
@@ -36,6 +37,15 @@ export class GroupService {
     assert(this.#coordinator === undefined, "the coordinator starts once");
     this.#coordinator = new Coordinator(this.#options);
     return this.#coordinator;
+  }
+
+  /** See `Coordinator.rewrite`. Does nothing if this server cannot coordinate now. */
+  async rewrite(): Promise<void> {
+    try {
+      await this.#access.use(({ coordinator }) => coordinator.rewrite());
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+    }
   }
 
   updateMetrics(): Promise<void> {

@@ -27,6 +27,7 @@
 export { type Entry, ENTRY_TYPE, type EntryType } from "../base/index.ts";
 export { nextAppendedAt } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
+export type { TotalCut } from "./cleanup/total-retention.ts";
 export {
   type DataDirectory,
   type DataDirectoryOptions,

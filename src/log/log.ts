@@ -8,6 +8,8 @@ import { Reclaim } from "./cleanup/reclaim.ts";
 import { dropCountMax, planRetention } from "./cleanup/retention.ts";
 import { SegmentAges } from "./cleanup/segment-ages.ts";
 import { TopicRetention } from "./cleanup/topic-retention.ts";
+import { planTotalCut } from "./cleanup/total-retention.ts";
+import type { TotalCut, TotalRule } from "./cleanup/total-retention.ts";
 import { directoryError, durably, isDiskError, isDiskFull } from "./disk/disk-errors.ts";
 import { FilePool } from "./disk/file-pool.ts";
 import type { Control } from "./format/control-entries.ts";
@@ -555,6 +557,16 @@ export class Log implements AsyncDisposable {
     const old = this.#ages.olderThan(this.lastAppendedAt, nowMs, retentionMs);
     const limitOffset = this.#segments.forOffset(this.lowestOffset)?.end.offset ?? 0;
     return expiredEnd(this, old, { retentionMs, limitOffset, commitIndex });
+  }
+
+  /** What to remove from all topics, so that the segments have at most `rule.bytesMax`. */
+  planTotalCut(rule: TotalRule): Promise<TotalCut | undefined> {
+    return planTotalCut(this.#segments.all, this.#committed, rule);
+  }
+
+  /** Finds out which segments topics still need, for the next `logStartAt`. */
+  findTopicFront(): Promise<void> {
+    return this.#topicRetention.findFront();
   }
 
   /** The removal of all records of a partition below an offset. */

@@ -30,6 +30,7 @@ export type {
   ReplicaStatus,
   ReplicaTiming,
   ServerDescription,
+  TotalRetentionOptions,
 } from "./options.ts";
 export {
   decide,

@@ -98,3 +98,10 @@ export const producerPartitionKeptMs = 120_000;
  * the most loses its own first.
  */
 export const producerPartitionsDroppedMax = 10_000;
+
+/** Removals in one entry of the limit for all topics. Each replica applies an entry in one turn of the event loop. */
+export const totalRemovalsMax = 2_500;
+/** The partitions whose offsets that limit logs after a deletion: those that lost most. */
+export const deletedRangesLoggedMax = 12;
+/** The share of that limit up to which the state of consumer groups is written again, to free old segments. */
+export const rewrittenGroupsShareMax = 0.5;

@@ -59,6 +59,14 @@ export interface ReplicaTiming {
   readonly electionTimeoutTicks: number;
 }
 
+/** The limit for all topics together. It is not stored in the log, so that of the leader applies. */
+export interface TotalRetentionOptions {
+  /** The size of all segments; 0: no limit. */
+  readonly bytesMax: number;
+  /** Writes the state of consumer groups to the end of the log, and removes their older records. Never rejects. */
+  readonly rewriteGroups: () => Promise<void>;
+}
+
 export interface ReplicaOptions {
   /** The open log. Only the replica appends to it; the caller closes it. */
   readonly log: ReplicaLog;
@@ -96,6 +104,8 @@ export interface ReplicaOptions {
    * limit. Default: `limits.catchUpBytesPerSecond`.
    */
   readonly catchUpBytesPerSecond?: number | undefined;
+  /** Default: no limit. */
+  readonly totalRetention?: TotalRetentionOptions | undefined;
   /** Default: the values of `limits`. */
   readonly timing?: Partial<ReplicaTiming> | undefined;
 }

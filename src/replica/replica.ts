@@ -103,7 +103,8 @@ export class Replica implements AsyncDisposable {
       roundMs: consensus.timing.tickMs * consensus.timing.electionTimeoutTicks,
     });
     const trimMore = (): void => consensus.trimmer.more();
-    this.#retention = new Retention({ ...ports, log, appends: this.appends, trimMore });
+    const total = options.totalRetention;
+    this.#retention = new Retention({ ...ports, log, appends: this.appends, trimMore, total });
     this.#members = new Members(consensus, ports.clock);
     this.#repair = new Repair({
       ...ports,
@@ -393,7 +394,17 @@ export class Replica implements AsyncDisposable {
     return this.appends.changeTopic(request, signal);
   }
 
-  /** The current retention rule, as last decided. */
+  /** The size of this replica's segments. */
+  get sizeBytes(): number {
+    return this.#options.log.sizeBytes;
+  }
+
+  /** The limit for `sizeBytes` that this replica applies while it leads; 0: none. */
+  get retentionTotalBytes(): number {
+    return this.#options.totalRetention?.bytesMax ?? 0;
+  }
+
+  /** The current retention rule of `default`, as last decided. */
   get retention(): RetentionRule {
     const { retentionBytes, retentionMs } = this.#options.log.control.logStart;
     return { retentionBytes, retentionMs };

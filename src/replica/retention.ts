@@ -4,9 +4,11 @@ import { emptiedTopics, encodeRemovals } from "../log/index.ts";
 import type { Erasure, LogStart, PartitionRecords, Removal } from "../log/index.ts";
 import type { Appends } from "./appends/appends.ts";
 import * as limits from "./limits.ts";
+import type { TotalRetentionOptions } from "./options.ts";
 import type { ReplicaLog } from "./ports.ts";
+import { TotalRetention } from "./total-retention.ts";
 
-/** How much of the log is kept; 0 disables a limit. */
+/** How much of `default` is kept; 0 disables a limit. */
 export interface RetentionRule {
   readonly retentionBytes: number;
   readonly retentionMs: number;
@@ -17,6 +19,7 @@ export interface RetentionDeps {
   readonly appends: Appends;
   /** Continues to delete segments that an earlier log start left. */
   readonly trimMore: () => void;
+  readonly total: TotalRetentionOptions | undefined;
   readonly clock: Clock;
   readonly observer: Observer;
 }
@@ -29,6 +32,7 @@ export class Retention {
   readonly #log: ReplicaLog;
   readonly #appends: Appends;
   readonly #trimMore: () => void;
+  readonly #total: TotalRetention | undefined;
   readonly #clock: Clock;
   readonly #observer: Observer;
   #cancel: (() => void) | undefined;
@@ -37,6 +41,8 @@ export class Retention {
     this.#log = deps.log;
     this.#appends = deps.appends;
     this.#trimMore = deps.trimMore;
+    const { total } = deps;
+    if (total !== undefined && total.bytesMax > 0) this.#total = new TotalRetention(deps, total);
     this.#clock = deps.clock;
     this.#observer = deps.observer;
   }
@@ -140,6 +146,7 @@ export class Retention {
       else await this.#appends.propose({ kind: "logStart", plan }, {});
       if (this.#appends.isLeading && planned() === undefined) await this.#expire();
       await this.#removeFromTopics();
+      if (this.#total !== undefined && this.#cancel !== undefined) await this.#total.pass();
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       this.#observer.log("warn", "replica.retention-failed", { code: error.code });

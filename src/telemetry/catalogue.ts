@@ -38,7 +38,7 @@ export const DEFINITIONS: readonly Definition[] = [
   // Appends and reads, over any protocol.
   seconds("append_duration_seconds", "Time until an append is durable and committed."),
   counter("append_failures_total", "Failed appends, by error code.", ["code"]),
-  counter("appended_records_total", "Records appended since the start."),
+  counter("appended_records_total", "Records appended to all topics since the start."),
   counter("appended_bytes_total", "Bytes of records appended since the start."),
   counter("appends_forwarded_total", "Appends that this server forwarded to the leader."),
   counter("forwarded_appends_total", "Appends that other servers forwarded to this one."),
@@ -47,9 +47,14 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("reads_total", "Reads of the log, from memory or from disk.", ["from"]),
 
   // The log and its disk.
-  gauge("log_lowest_offset", "The lowest offset that can be read."),
-  gauge("log_next_offset", "One past the highest committed offset: the high watermark."),
-  gauge("log_size_bytes", "Bytes of the log's segments."),
+  gauge("log_lowest_offset", "The lowest offset of the topic `default` that can be read."),
+  gauge("log_next_offset", "One past the highest committed offset of the topic `default`."),
+  gauge("log_size_bytes", "Bytes of the log's segments, which have all topics."),
+  gauge("retention_total_bytes", "This server's limit for these bytes; 0: none."),
+  counter(
+    "retention_total_deleted_records_total",
+    "Records that this limit deleted while this server led.",
+  ),
   gauge("log_segments", "Segments of the log."),
   gauge("log_free_bytes", "Free space of the log's file system, at the last check."),
   seconds("log_fsync_duration_seconds", "Duration of one fdatasync of the active segment."),

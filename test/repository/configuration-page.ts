@@ -26,6 +26,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "segmentBytes",
     "retentionBytes",
     "retentionMs",
+    "retentionTotalBytes",
     "scrubBytesPerSecond",
   ],
   "Addresses and ports": [

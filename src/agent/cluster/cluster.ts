@@ -1,7 +1,7 @@
 import type { Observer, ProglogError } from "../../base/index.ts";
 import type { DataDirectory } from "../../log/index.ts";
 import { initialConfiguration } from "../../replica/index.ts";
-import type { Replica, ReplicaTiming } from "../../replica/index.ts";
+import type { Replica, ReplicaTiming, TotalRetentionOptions } from "../../replica/index.ts";
 import type { Gate, GroupControl } from "../../service/index.ts";
 import { startReplica } from "../data-log.ts";
 import type { DataLog } from "../data-log.ts";
@@ -43,6 +43,7 @@ export interface ClusterOptions {
   readonly onRemoved: (error: ProglogError) => void;
   /** How fast old entries are read for a server that is behind. 0: no limit. */
   readonly catchUpBytesPerSecond?: number | undefined;
+  readonly totalRetention?: TotalRetentionOptions | undefined;
   readonly timing?: Partial<ReplicaTiming> | undefined;
   readonly ports?: AgentPorts | undefined;
 }
@@ -122,7 +123,7 @@ export class Cluster {
   /** An only voter is the leader when this resolves. Other servers are connected as soon as gossip finds them. */
   static async start(data: DataLog, options: ClusterOptions): Promise<Cluster> {
     const { security, status, observer, onFailure, ports = {} } = options;
-    const { timing, catchUpBytesPerSecond } = options;
+    const { timing, catchUpBytesPerSecond, totalRetention } = options;
     const addresses = new PeerAddresses();
     const links = new Links({
       directory: data.directory,
@@ -141,6 +142,7 @@ export class Cluster {
         peers: links.peers,
         timing,
         catchUpBytesPerSecond,
+        totalRetention,
         observer,
         clock: ports.clock,
         random: ports.random,

@@ -260,6 +260,13 @@ export class AgentControl implements ClusterControl {
       lowest: replica.lowestOffset,
       next: replica.highWatermark,
       retention: replica.retention,
+      storage: {
+        // The table lacks `default`.
+        topics: replica.topicTable.size + 1,
+        partitions: replica.topicTable.partitionCount + 1,
+        sizeBytes: replica.sizeBytes,
+        retentionTotalBytes: replica.retentionTotalBytes,
+      },
       members: membersOf(configuration).map((member) => this.#memberOf(member)),
     };
   }

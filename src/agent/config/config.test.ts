@@ -428,6 +428,14 @@ test("seeds and gossip keys are lists, and joining beyond loopback needs a key",
   await loadConfig({ flags: { ...beyond, gossipKey: key } });
 });
 
+test("--retention-total-bytes is off, or at least four segments", () => {
+  assert.equal(completeConfig({}).retentionTotalBytes, 0);
+  assert.throws(() => completeConfig({ retentionTotalBytes: 100 }), /at least 536870912 bytes/);
+  assert.doesNotThrow(() =>
+    completeConfig({ retentionTotalBytes: 2 ** 22, segmentBytes: 2 ** 20 }),
+  );
+});
+
 test("--autopilot-remove-after is at least a minute, and --autopilot-voters-min at least --bootstrap-expect", () => {
   assert.deepEqual(
     [completeConfig({}).autopilotRemoveAfter, completeConfig({}).autopilotVotersMin],

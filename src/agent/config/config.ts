@@ -269,6 +269,14 @@ function checkTogether(config: AgentConfig, problems: string[]): void {
   if (config.kafkaUsersFile !== "" && config.kafkaPort === 0) {
     problems.push("--kafka-users-file is given without --kafka-port: set both");
   }
+  const totalBytesMin = limits.retentionTotalSegmentsMin * config.segmentBytes;
+  if (config.retentionTotalBytes > 0 && config.retentionTotalBytes < totalBytesMin) {
+    problems.push(
+      `--retention-total-bytes is ${config.retentionTotalBytes} bytes, less than ` +
+        `${limits.retentionTotalSegmentsMin} segments, and whole segments are deleted: set at least ` +
+        `${totalBytesMin} bytes, or lower --segment-bytes`,
+    );
+  }
   if (config.peerTlsShared && config.serverTlsCaFile === "") {
     problems.push("--peer-tls-shared is given without --server-tls-ca-file: set both");
   }

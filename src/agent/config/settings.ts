@@ -77,9 +77,11 @@ export interface AgentConfig {
   readonly serfRpcAuth: string;
   readonly fsync: "always" | "relaxed";
   readonly segmentBytes: number;
-  /** 0: no limit, for both. */
+  /** Of the topic `default`. 0: no limit, for both. */
   readonly retentionBytes: number;
   readonly retentionMs: number;
+  /** Of all topics together. 0: no limit. */
+  readonly retentionTotalBytes: number;
   /** 0: off. */
   readonly scrubBytesPerSecond: number;
   /** 0: no limit. */
@@ -236,7 +238,8 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   },
   serverTlsCertFile: {
     argument: "<file>",
-    description: "certificate for clients, in PEM; enables TLS on the RPC, HTTP and external ports",
+    description:
+      "certificate for clients, in PEM; enables TLS on the RPC, HTTP, external and Kafka ports",
     schema: values.optionalText("a path"),
     isPath: true,
     fallback: () => "",
@@ -437,7 +440,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   retentionBytes: {
     argument: "<size>",
     description:
-      "delete the oldest segments when the log is larger than this; 0: no limit. " +
+      "delete the oldest records of the topic default when it is larger than this; 0: no limit. " +
       "Only for a new log; to change it later, use proglog cluster set",
     schema: values.bytes(0),
     fallback: () => 0,
@@ -445,9 +448,17 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   retentionMs: {
     argument: "<duration>",
     description:
-      "delete segments that are older than this, like 7d; 0: no limit. " +
+      "delete records of the topic default that are older than this, like 7d; 0: no limit. " +
       "Only for a new log; to change it later, use proglog cluster set",
     schema: values.duration,
+    fallback: () => 0,
+  },
+  retentionTotalBytes: {
+    argument: "<size>",
+    description:
+      "delete the oldest records of all topics when the log is larger than this, whatever their own " +
+      "retention is; 0: no limit. The leader's value applies, so give all servers the same",
+    schema: values.bytes(0),
     fallback: () => 0,
   },
   scrubBytesPerSecond: {

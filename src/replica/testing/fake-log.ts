@@ -26,6 +26,7 @@ export class FakeLog implements ReplicaLog {
   /** Fsyncs end immediately. */
   automatic = true;
   refusal: ProglogError | undefined;
+  readonly sizeBytes = 0;
   syncCount = 0;
   startedAt: LogStart[] = [];
   planned: LogStart | undefined;
@@ -264,6 +265,14 @@ export class FakeLog implements ReplicaLog {
 
   planExpiry(): Promise<undefined> {
     return Promise.resolve(undefined);
+  }
+
+  planTotalCut(): Promise<undefined> {
+    return Promise.resolve(undefined);
+  }
+
+  findTopicFront(): Promise<void> {
+    return Promise.resolve();
   }
 
   removalBefore(): Promise<never> {

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file cluster/v1/cluster.proto.
  */
 export const file_cluster_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhIKCnJlcGxpY2FfaWQYAiABKAQSJAoEcm9sZRgDIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYBCABKAgSEAoIcnBjX2FkZHIYBSABKAkSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAkimAIKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIMCgR0ZXJtGAUgASgEEhQKDGNvbW1pdF9pbmRleBgGIAEoBBISCgpsYXN0X2luZGV4GAcgASgEEg4KBmxvd2VzdBgIIAEoBBIMCgRuZXh0GAkgASgEEigKCXJldGVudGlvbhgKIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uEg8KB2RhbWFnZWQYCyABKAgSIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyIjQKGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSCgoCdG8YASABKAkSCwoDbG9nGAogASgJIiwKGlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEg4KBmxlYWRlchgBIAEoCSItChBBZGRNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSCwoDbG9nGAogASgJIjcKEUFkZE1lbWJlclJlc3BvbnNlEiIKBm1lbWJlchgBIAEoCzISLmNsdXN0ZXIudjEuTWVtYmVyIj8KE1JlbW92ZU1lbWJlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRINCgVmb3JjZRgCIAEoCBILCgNsb2cYCiABKAkiFgoUUmVtb3ZlTWVtYmVyUmVzcG9uc2UitAEKEkNyZWF0ZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SPgoIc2V0dGluZ3MYAyADKAsyLC5jbHVzdGVyLnYxLkNyZWF0ZVRvcGljUmVxdWVzdC5TZXR0aW5nc0VudHJ5EgsKA2xvZxgKIAEoCRovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiFQoTQ3JlYXRlVG9waWNSZXNwb25zZSKuAQoPU2V0VG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSEgoKcGFydGl0aW9ucxgCIAEoDRI7CghzZXR0aW5ncxgDIAMoCzIpLmNsdXN0ZXIudjEuU2V0VG9waWNSZXF1ZXN0LlNldHRpbmdzRW50cnkSCwoDbG9nGAogASgJGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASISChBTZXRUb3BpY1Jlc3BvbnNlIkQKEkRlbGV0ZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhMKC3RvcGljX2Vwb2NoGAIgASgEEgsKA2xvZxgKIAEoCSIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIoABChNTZXRSZXRlbnRpb25SZXF1ZXN0EhwKD3JldGVudGlvbl9ieXRlcxgBIAEoBEgAiAEBEhkKDHJldGVudGlvbl9tcxgCIAEoBEgBiAEBEgsKA2xvZxgKIAEoCUISChBfcmV0ZW50aW9uX2J5dGVzQg8KDV9yZXRlbnRpb25fbXMiQAoUU2V0UmV0ZW50aW9uUmVzcG9uc2USKAoJcmV0ZW50aW9uGAEgASgLMhUuY2x1c3Rlci52MS5SZXRlbnRpb24iRQoTRGVsZXRlQmVmb3JlUmVxdWVzdBIOCgZvZmZzZXQYASABKAQSCwoDbG9nGAogASgJEhEKCXBhcnRpdGlvbhgUIAEoDSImChREZWxldGVCZWZvcmVSZXNwb25zZRIOCgZsb3dlc3QYASABKAQiTwoTRXJhc2VSZWNvcmRzUmVxdWVzdBIMCgRmcm9tGAEgASgEEgoKAnRvGAIgASgEEgsKA2xvZxgKIAEoCRIRCglwYXJ0aXRpb24YFCABKA0iFgoURXJhc2VSZWNvcmRzUmVzcG9uc2UiXQoRTGlzdEdyb3Vwc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhIKBWFmdGVyGAIgASgJSACIAQESDQoFbGltaXQYAyABKA0SCwoDbG9nGAogASgJQggKBl9hZnRlciJMChJMaXN0R3JvdXBzUmVzcG9uc2USKAoGZ3JvdXBzGAEgAygLMhguY2x1c3Rlci52MS5Hcm91cFN1bW1hcnkSDAoEbW9yZRgCIAEoCCJ0CgxHcm91cFN1bW1hcnkSDAoEbmFtZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRIPCgdtZW1iZXJzGAMgASgNEhMKC2xhZ19yZWNvcmRzGAQgASgEEg0KBW93bmVyGAUgASgJEhIKCnNpemVfYnl0ZXMYBiABKA0iMgoURGVzY3JpYmVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSCwoDbG9nGAogASgJIssBChVEZXNjcmliZUdyb3VwUmVzcG9uc2USDAoEbmFtZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRIVCg1wcm90b2NvbF90eXBlGAMgASgJEhMKC2xhZ19yZWNvcmRzGAQgASgEEigKB21lbWJlcnMYBSADKAsyFy5jbHVzdGVyLnYxLkdyb3VwTWVtYmVyEi4KCnBhcnRpdGlvbnMYBiADKAsyGi5jbHVzdGVyLnYxLkdyb3VwUGFydGl0aW9uEg8KB29taXR0ZWQYByABKA0iawoLR3JvdXBNZW1iZXISCgoCaWQYASABKAkSGAoLaW5zdGFuY2VfaWQYAiABKAlIAIgBARIRCgljbGllbnRfaWQYAyABKAkSEwoLY2xpZW50X2hvc3QYBCABKAlCDgoMX2luc3RhbmNlX2lkIq8BCg5Hcm91cFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SFgoJY29tbWl0dGVkGAMgASgESACIAQESCwoDZW5kGAQgASgEEhgKC2xhZ19yZWNvcmRzGAUgASgESAGIAQESEwoGbWVtYmVyGAYgASgJSAKIAQFCDAoKX2NvbW1pdHRlZEIOCgxfbGFnX3JlY29yZHNCCQoHX21lbWJlciLDAQoRUmVzZXRHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgNSAGIAQESLQoIcG9zaXRpb24YBCABKA4yGS5jbHVzdGVyLnYxLkdyb3VwUG9zaXRpb25IABIQCgZvZmZzZXQYBSABKARIABIWCgx0aW1lc3RhbXBfbXMYBiABKARIABILCgNsb2cYCiABKAlCBAoCdG9CDAoKX3BhcnRpdGlvbiJEChJSZXNldEdyb3VwUmVzcG9uc2USLgoKcGFydGl0aW9ucxgBIAMoCzIaLmNsdXN0ZXIudjEuUmVzZXRQYXJ0aXRpb24iXwoOUmVzZXRQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgNEhcKCm9sZF9vZmZzZXQYAiABKARIAIgBARISCgpuZXdfb2Zmc2V0GAMgASgEQg0KC19vbGRfb2Zmc2V0IjAKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkiFQoTRGVsZXRlR3JvdXBSZXNwb25zZSpZCgpNZW1iZXJSb2xlEhsKF01FTUJFUl9ST0xFX1VOU1BFQ0lGSUVEEAASFQoRTUVNQkVSX1JPTEVfVk9URVIQARIXChNNRU1CRVJfUk9MRV9MRUFSTkVSEAIqegoNR3JvdXBQb3NpdGlvbhIeChpHUk9VUF9QT1NJVElPTl9VTlNQRUNJRklFRBAAEhgKFEdST1VQX1BPU0lUSU9OX1NUQVJUEAESFgoSR1JPVVBfUE9TSVRJT05fRU5EEAISFwoTR1JPVVBfUE9TSVRJT05fTk9ORRADMpEJCgdDbHVzdGVyEkoKCUdldFN0YXR1cxIcLmNsdXN0ZXIudjEuR2V0U3RhdHVzUmVxdWVzdBodLmNsdXN0ZXIudjEuR2V0U3RhdHVzUmVzcG9uc2UiABJlChJUcmFuc2ZlckxlYWRlcnNoaXASJS5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJi5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlIgASSgoJQWRkTWVtYmVyEhwuY2x1c3Rlci52MS5BZGRNZW1iZXJSZXF1ZXN0Gh0uY2x1c3Rlci52MS5BZGRNZW1iZXJSZXNwb25zZSIAElMKDFJlbW92ZU1lbWJlchIfLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBogLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVzcG9uc2UiABJQCgtDcmVhdGVUb3BpYxIeLmNsdXN0ZXIudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8uY2x1c3Rlci52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlIgASRwoIU2V0VG9waWMSGy5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdBocLmNsdXN0ZXIudjEuU2V0VG9waWNSZXNwb25zZSIAElAKC0RlbGV0ZVRvcGljEh4uY2x1c3Rlci52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5jbHVzdGVyLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2UiABJTCgxTZXRSZXRlbnRpb24SHy5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlcXVlc3QaIC5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlc3BvbnNlIgASUwoMRGVsZXRlQmVmb3JlEh8uY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXF1ZXN0GiAuY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXNwb25zZSIAElMKDEVyYXNlUmVjb3JkcxIfLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVxdWVzdBogLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVzcG9uc2UiABJNCgpMaXN0R3JvdXBzEh0uY2x1c3Rlci52MS5MaXN0R3JvdXBzUmVxdWVzdBoeLmNsdXN0ZXIudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgASVgoNRGVzY3JpYmVHcm91cBIgLmNsdXN0ZXIudjEuRGVzY3JpYmVHcm91cFJlcXVlc3QaIS5jbHVzdGVyLnYxLkRlc2NyaWJlR3JvdXBSZXNwb25zZSIAEk0KClJlc2V0R3JvdXASHS5jbHVzdGVyLnYxLlJlc2V0R3JvdXBSZXF1ZXN0Gh4uY2x1c3Rlci52MS5SZXNldEdyb3VwUmVzcG9uc2UiABJQCgtEZWxldGVHcm91cBIeLmNsdXN0ZXIudjEuRGVsZXRlR3JvdXBSZXF1ZXN0Gh8uY2x1c3Rlci52MS5EZWxldGVHcm91cFJlc3BvbnNlIgBiBnByb3RvMw");
+  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhIKCnJlcGxpY2FfaWQYAiABKAQSJAoEcm9sZRgDIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYBCABKAgSEAoIcnBjX2FkZHIYBSABKAkSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAkivgIKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIMCgR0ZXJtGAUgASgEEhQKDGNvbW1pdF9pbmRleBgGIAEoBBISCgpsYXN0X2luZGV4GAcgASgEEg4KBmxvd2VzdBgIIAEoBBIMCgRuZXh0GAkgASgEEigKCXJldGVudGlvbhgKIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uEg8KB2RhbWFnZWQYCyABKAgSIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyEiQKB3N0b3JhZ2UYDSABKAsyEy5jbHVzdGVyLnYxLlN0b3JhZ2UiYAoHU3RvcmFnZRIOCgZ0b3BpY3MYASABKA0SEgoKcGFydGl0aW9ucxgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEh0KFXJldGVudGlvbl90b3RhbF9ieXRlcxgEIAEoBCI0ChlUcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0EgoKAnRvGAEgASgJEgsKA2xvZxgKIAEoCSIsChpUcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRIOCgZsZWFkZXIYASABKAkiLQoQQWRkTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSI3ChFBZGRNZW1iZXJSZXNwb25zZRIiCgZtZW1iZXIYASABKAsyEi5jbHVzdGVyLnYxLk1lbWJlciI/ChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgSCwoDbG9nGAogASgJIhYKFFJlbW92ZU1lbWJlclJlc3BvbnNlIrQBChJDcmVhdGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEj4KCHNldHRpbmdzGAMgAygLMiwuY2x1c3Rlci52MS5DcmVhdGVUb3BpY1JlcXVlc3QuU2V0dGluZ3NFbnRyeRILCgNsb2cYCiABKAkaLwoNU2V0dGluZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIhUKE0NyZWF0ZVRvcGljUmVzcG9uc2UirgEKD1NldFRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SOwoIc2V0dGluZ3MYAyADKAsyKS5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdC5TZXR0aW5nc0VudHJ5EgsKA2xvZxgKIAEoCRovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiEgoQU2V0VG9waWNSZXNwb25zZSJEChJEZWxldGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRITCgt0b3BpY19lcG9jaBgCIAEoBBILCgNsb2cYCiABKAkiFQoTRGVsZXRlVG9waWNSZXNwb25zZSKAAQoTU2V0UmV0ZW50aW9uUmVxdWVzdBIcCg9yZXRlbnRpb25fYnl0ZXMYASABKARIAIgBARIZCgxyZXRlbnRpb25fbXMYAiABKARIAYgBARILCgNsb2cYCiABKAlCEgoQX3JldGVudGlvbl9ieXRlc0IPCg1fcmV0ZW50aW9uX21zIkAKFFNldFJldGVudGlvblJlc3BvbnNlEigKCXJldGVudGlvbhgBIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uIkUKE0RlbGV0ZUJlZm9yZVJlcXVlc3QSDgoGb2Zmc2V0GAEgASgEEgsKA2xvZxgKIAEoCRIRCglwYXJ0aXRpb24YFCABKA0iJgoURGVsZXRlQmVmb3JlUmVzcG9uc2USDgoGbG93ZXN0GAEgASgEIk8KE0VyYXNlUmVjb3Jkc1JlcXVlc3QSDAoEZnJvbRgBIAEoBBIKCgJ0bxgCIAEoBBILCgNsb2cYCiABKAkSEQoJcGFydGl0aW9uGBQgASgNIhYKFEVyYXNlUmVjb3Jkc1Jlc3BvbnNlIl0KEUxpc3RHcm91cHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRISCgVhZnRlchgCIAEoCUgAiAEBEg0KBWxpbWl0GAMgASgNEgsKA2xvZxgKIAEoCUIICgZfYWZ0ZXIiTAoSTGlzdEdyb3Vwc1Jlc3BvbnNlEigKBmdyb3VwcxgBIAMoCzIYLmNsdXN0ZXIudjEuR3JvdXBTdW1tYXJ5EgwKBG1vcmUYAiABKAgidAoMR3JvdXBTdW1tYXJ5EgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHbWVtYmVycxgDIAEoDRITCgtsYWdfcmVjb3JkcxgEIAEoBBINCgVvd25lchgFIAEoCRISCgpzaXplX2J5dGVzGAYgASgNIjIKFERlc2NyaWJlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEgsKA2xvZxgKIAEoCSLLAQoVRGVzY3JpYmVHcm91cFJlc3BvbnNlEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSFQoNcHJvdG9jb2xfdHlwZRgDIAEoCRITCgtsYWdfcmVjb3JkcxgEIAEoBBIoCgdtZW1iZXJzGAUgAygLMhcuY2x1c3Rlci52MS5Hcm91cE1lbWJlchIuCgpwYXJ0aXRpb25zGAYgAygLMhouY2x1c3Rlci52MS5Hcm91cFBhcnRpdGlvbhIPCgdvbWl0dGVkGAcgASgNImsKC0dyb3VwTWVtYmVyEgoKAmlkGAEgASgJEhgKC2luc3RhbmNlX2lkGAIgASgJSACIAQESEQoJY2xpZW50X2lkGAMgASgJEhMKC2NsaWVudF9ob3N0GAQgASgJQg4KDF9pbnN0YW5jZV9pZCKvAQoOR3JvdXBQYXJ0aXRpb24SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEhYKCWNvbW1pdHRlZBgDIAEoBEgAiAEBEgsKA2VuZBgEIAEoBBIYCgtsYWdfcmVjb3JkcxgFIAEoBEgBiAEBEhMKBm1lbWJlchgGIAEoCUgCiAEBQgwKCl9jb21taXR0ZWRCDgoMX2xhZ19yZWNvcmRzQgkKB19tZW1iZXIiwwEKEVJlc2V0R3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoDUgBiAEBEi0KCHBvc2l0aW9uGAQgASgOMhkuY2x1c3Rlci52MS5Hcm91cFBvc2l0aW9uSAASEAoGb2Zmc2V0GAUgASgESAASFgoMdGltZXN0YW1wX21zGAYgASgESAASCwoDbG9nGAogASgJQgQKAnRvQgwKCl9wYXJ0aXRpb24iRAoSUmVzZXRHcm91cFJlc3BvbnNlEi4KCnBhcnRpdGlvbnMYASADKAsyGi5jbHVzdGVyLnYxLlJlc2V0UGFydGl0aW9uIl8KDlJlc2V0UGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIXCgpvbGRfb2Zmc2V0GAIgASgESACIAQESEgoKbmV3X29mZnNldBgDIAEoBEINCgtfb2xkX29mZnNldCIwChJEZWxldGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSCwoDbG9nGAogASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UqWQoKTWVtYmVyUm9sZRIbChdNRU1CRVJfUk9MRV9VTlNQRUNJRklFRBAAEhUKEU1FTUJFUl9ST0xFX1ZPVEVSEAESFwoTTUVNQkVSX1JPTEVfTEVBUk5FUhACKnoKDUdyb3VwUG9zaXRpb24SHgoaR1JPVVBfUE9TSVRJT05fVU5TUEVDSUZJRUQQABIYChRHUk9VUF9QT1NJVElPTl9TVEFSVBABEhYKEkdST1VQX1BPU0lUSU9OX0VORBACEhcKE0dST1VQX1BPU0lUSU9OX05PTkUQAzKRCQoHQ2x1c3RlchJKCglHZXRTdGF0dXMSHC5jbHVzdGVyLnYxLkdldFN0YXR1c1JlcXVlc3QaHS5jbHVzdGVyLnYxLkdldFN0YXR1c1Jlc3BvbnNlIgASZQoSVHJhbnNmZXJMZWFkZXJzaGlwEiUuY2x1c3Rlci52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0GiYuY2x1c3Rlci52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZSIAEkoKCUFkZE1lbWJlchIcLmNsdXN0ZXIudjEuQWRkTWVtYmVyUmVxdWVzdBodLmNsdXN0ZXIudjEuQWRkTWVtYmVyUmVzcG9uc2UiABJTCgxSZW1vdmVNZW1iZXISHy5jbHVzdGVyLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIC5jbHVzdGVyLnYxLlJlbW92ZU1lbWJlclJlc3BvbnNlIgASUAoLQ3JlYXRlVG9waWMSHi5jbHVzdGVyLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBofLmNsdXN0ZXIudjEuQ3JlYXRlVG9waWNSZXNwb25zZSIAEkcKCFNldFRvcGljEhsuY2x1c3Rlci52MS5TZXRUb3BpY1JlcXVlc3QaHC5jbHVzdGVyLnYxLlNldFRvcGljUmVzcG9uc2UiABJQCgtEZWxldGVUb3BpYxIeLmNsdXN0ZXIudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh8uY2x1c3Rlci52MS5EZWxldGVUb3BpY1Jlc3BvbnNlIgASUwoMU2V0UmV0ZW50aW9uEh8uY2x1c3Rlci52MS5TZXRSZXRlbnRpb25SZXF1ZXN0GiAuY2x1c3Rlci52MS5TZXRSZXRlbnRpb25SZXNwb25zZSIAElMKDERlbGV0ZUJlZm9yZRIfLmNsdXN0ZXIudjEuRGVsZXRlQmVmb3JlUmVxdWVzdBogLmNsdXN0ZXIudjEuRGVsZXRlQmVmb3JlUmVzcG9uc2UiABJTCgxFcmFzZVJlY29yZHMSHy5jbHVzdGVyLnYxLkVyYXNlUmVjb3Jkc1JlcXVlc3QaIC5jbHVzdGVyLnYxLkVyYXNlUmVjb3Jkc1Jlc3BvbnNlIgASTQoKTGlzdEdyb3VwcxIdLmNsdXN0ZXIudjEuTGlzdEdyb3Vwc1JlcXVlc3QaHi5jbHVzdGVyLnYxLkxpc3RHcm91cHNSZXNwb25zZSIAElYKDURlc2NyaWJlR3JvdXASIC5jbHVzdGVyLnYxLkRlc2NyaWJlR3JvdXBSZXF1ZXN0GiEuY2x1c3Rlci52MS5EZXNjcmliZUdyb3VwUmVzcG9uc2UiABJNCgpSZXNldEdyb3VwEh0uY2x1c3Rlci52MS5SZXNldEdyb3VwUmVxdWVzdBoeLmNsdXN0ZXIudjEuUmVzZXRHcm91cFJlc3BvbnNlIgASUAoLRGVsZXRlR3JvdXASHi5jbHVzdGVyLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBofLmNsdXN0ZXIudjEuRGVsZXRlR3JvdXBSZXNwb25zZSIAYgZwcm90bzM");
 
 /**
  * @generated from message cluster.v1.Member
@@ -72,7 +72,7 @@ export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
  */
 export type Retention = Message<"cluster.v1.Retention"> & {
   /**
-   * The approximate maximum size of the log; 0: unlimited.
+   * The approximate maximum size of the topic; 0: unlimited.
    *
    * @generated from field: uint64 retention_bytes = 1;
    */
@@ -154,7 +154,7 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
   lastIndex: bigint;
 
   /**
-   * The lowest offset that can be read, and one past the highest.
+   * Of the topic `default`: the lowest offset that can be read, one past the highest, and its retention.
    *
    * @generated from field: uint64 lowest = 8;
    */
@@ -181,6 +181,13 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
    * @generated from field: repeated cluster.v1.Member members = 12;
    */
   members: Member[];
+
+  /**
+   * Absent if the answering server is of release 0.2.0 or earlier.
+   *
+   * @generated from field: cluster.v1.Storage storage = 13;
+   */
+  storage?: Storage | undefined;
 };
 
 /**
@@ -189,6 +196,44 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
  */
 export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 3);
+
+/**
+ * All topics together, `default` included, on the answering server.
+ *
+ * @generated from message cluster.v1.Storage
+ */
+export type Storage = Message<"cluster.v1.Storage"> & {
+  /**
+   * @generated from field: uint32 topics = 1;
+   */
+  topics: number;
+
+  /**
+   * @generated from field: uint32 partitions = 2;
+   */
+  partitions: number;
+
+  /**
+   * The size of its segments.
+   *
+   * @generated from field: uint64 size_bytes = 3;
+   */
+  sizeBytes: bigint;
+
+  /**
+   * Its setting `retention-total-bytes`; 0: no limit.
+   *
+   * @generated from field: uint64 retention_total_bytes = 4;
+   */
+  retentionTotalBytes: bigint;
+};
+
+/**
+ * Describes the message cluster.v1.Storage.
+ * Use `create(StorageSchema)` to create a new message.
+ */
+export const StorageSchema: GenMessage<Storage> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 4);
 
 /**
  * @generated from message cluster.v1.TransferLeadershipRequest
@@ -212,7 +257,7 @@ export type TransferLeadershipRequest = Message<"cluster.v1.TransferLeadershipRe
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 4);
+  messageDesc(file_cluster_v1_cluster, 5);
 
 /**
  * @generated from message cluster.v1.TransferLeadershipResponse
@@ -229,7 +274,7 @@ export type TransferLeadershipResponse = Message<"cluster.v1.TransferLeadershipR
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 5);
+  messageDesc(file_cluster_v1_cluster, 6);
 
 /**
  * @generated from message cluster.v1.AddMemberRequest
@@ -251,7 +296,7 @@ export type AddMemberRequest = Message<"cluster.v1.AddMemberRequest"> & {
  * Use `create(AddMemberRequestSchema)` to create a new message.
  */
 export const AddMemberRequestSchema: GenMessage<AddMemberRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 6);
+  messageDesc(file_cluster_v1_cluster, 7);
 
 /**
  * @generated from message cluster.v1.AddMemberResponse
@@ -268,7 +313,7 @@ export type AddMemberResponse = Message<"cluster.v1.AddMemberResponse"> & {
  * Use `create(AddMemberResponseSchema)` to create a new message.
  */
 export const AddMemberResponseSchema: GenMessage<AddMemberResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 7);
+  messageDesc(file_cluster_v1_cluster, 8);
 
 /**
  * @generated from message cluster.v1.RemoveMemberRequest
@@ -297,7 +342,7 @@ export type RemoveMemberRequest = Message<"cluster.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 8);
+  messageDesc(file_cluster_v1_cluster, 9);
 
 /**
  * @generated from message cluster.v1.RemoveMemberResponse
@@ -310,7 +355,7 @@ export type RemoveMemberResponse = Message<"cluster.v1.RemoveMemberResponse"> & 
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 9);
+  messageDesc(file_cluster_v1_cluster, 10);
 
 /**
  * @generated from message cluster.v1.CreateTopicRequest
@@ -346,7 +391,7 @@ export type CreateTopicRequest = Message<"cluster.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 10);
+  messageDesc(file_cluster_v1_cluster, 11);
 
 /**
  * @generated from message cluster.v1.CreateTopicResponse
@@ -359,7 +404,7 @@ export type CreateTopicResponse = Message<"cluster.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 11);
+  messageDesc(file_cluster_v1_cluster, 12);
 
 /**
  * @generated from message cluster.v1.SetTopicRequest
@@ -395,7 +440,7 @@ export type SetTopicRequest = Message<"cluster.v1.SetTopicRequest"> & {
  * Use `create(SetTopicRequestSchema)` to create a new message.
  */
 export const SetTopicRequestSchema: GenMessage<SetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 12);
+  messageDesc(file_cluster_v1_cluster, 13);
 
 /**
  * @generated from message cluster.v1.SetTopicResponse
@@ -408,7 +453,7 @@ export type SetTopicResponse = Message<"cluster.v1.SetTopicResponse"> & {
  * Use `create(SetTopicResponseSchema)` to create a new message.
  */
 export const SetTopicResponseSchema: GenMessage<SetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 13);
+  messageDesc(file_cluster_v1_cluster, 14);
 
 /**
  * @generated from message cluster.v1.DeleteTopicRequest
@@ -437,7 +482,7 @@ export type DeleteTopicRequest = Message<"cluster.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 14);
+  messageDesc(file_cluster_v1_cluster, 15);
 
 /**
  * @generated from message cluster.v1.DeleteTopicResponse
@@ -450,7 +495,7 @@ export type DeleteTopicResponse = Message<"cluster.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 15);
+  messageDesc(file_cluster_v1_cluster, 16);
 
 /**
  * @generated from message cluster.v1.SetRetentionRequest
@@ -479,7 +524,7 @@ export type SetRetentionRequest = Message<"cluster.v1.SetRetentionRequest"> & {
  * Use `create(SetRetentionRequestSchema)` to create a new message.
  */
 export const SetRetentionRequestSchema: GenMessage<SetRetentionRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 16);
+  messageDesc(file_cluster_v1_cluster, 17);
 
 /**
  * @generated from message cluster.v1.SetRetentionResponse
@@ -496,7 +541,7 @@ export type SetRetentionResponse = Message<"cluster.v1.SetRetentionResponse"> & 
  * Use `create(SetRetentionResponseSchema)` to create a new message.
  */
 export const SetRetentionResponseSchema: GenMessage<SetRetentionResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 17);
+  messageDesc(file_cluster_v1_cluster, 18);
 
 /**
  * @generated from message cluster.v1.DeleteBeforeRequest
@@ -523,7 +568,7 @@ export type DeleteBeforeRequest = Message<"cluster.v1.DeleteBeforeRequest"> & {
  * Use `create(DeleteBeforeRequestSchema)` to create a new message.
  */
 export const DeleteBeforeRequestSchema: GenMessage<DeleteBeforeRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 18);
+  messageDesc(file_cluster_v1_cluster, 19);
 
 /**
  * @generated from message cluster.v1.DeleteBeforeResponse
@@ -543,7 +588,7 @@ export type DeleteBeforeResponse = Message<"cluster.v1.DeleteBeforeResponse"> & 
  * Use `create(DeleteBeforeResponseSchema)` to create a new message.
  */
 export const DeleteBeforeResponseSchema: GenMessage<DeleteBeforeResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 19);
+  messageDesc(file_cluster_v1_cluster, 20);
 
 /**
  * @generated from message cluster.v1.EraseRecordsRequest
@@ -579,7 +624,7 @@ export type EraseRecordsRequest = Message<"cluster.v1.EraseRecordsRequest"> & {
  * Use `create(EraseRecordsRequestSchema)` to create a new message.
  */
 export const EraseRecordsRequestSchema: GenMessage<EraseRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 20);
+  messageDesc(file_cluster_v1_cluster, 21);
 
 /**
  * @generated from message cluster.v1.EraseRecordsResponse
@@ -592,7 +637,7 @@ export type EraseRecordsResponse = Message<"cluster.v1.EraseRecordsResponse"> & 
  * Use `create(EraseRecordsResponseSchema)` to create a new message.
  */
 export const EraseRecordsResponseSchema: GenMessage<EraseRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 21);
+  messageDesc(file_cluster_v1_cluster, 22);
 
 /**
  * @generated from message cluster.v1.ListGroupsRequest
@@ -630,7 +675,7 @@ export type ListGroupsRequest = Message<"cluster.v1.ListGroupsRequest"> & {
  * Use `create(ListGroupsRequestSchema)` to create a new message.
  */
 export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 22);
+  messageDesc(file_cluster_v1_cluster, 23);
 
 /**
  * @generated from message cluster.v1.ListGroupsResponse
@@ -654,7 +699,7 @@ export type ListGroupsResponse = Message<"cluster.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 23);
+  messageDesc(file_cluster_v1_cluster, 24);
 
 /**
  * @generated from message cluster.v1.GroupSummary
@@ -704,7 +749,7 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
  * Use `create(GroupSummarySchema)` to create a new message.
  */
 export const GroupSummarySchema: GenMessage<GroupSummary> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 24);
+  messageDesc(file_cluster_v1_cluster, 25);
 
 /**
  * @generated from message cluster.v1.DescribeGroupRequest
@@ -726,7 +771,7 @@ export type DescribeGroupRequest = Message<"cluster.v1.DescribeGroupRequest"> & 
  * Use `create(DescribeGroupRequestSchema)` to create a new message.
  */
 export const DescribeGroupRequestSchema: GenMessage<DescribeGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 25);
+  messageDesc(file_cluster_v1_cluster, 26);
 
 /**
  * @generated from message cluster.v1.DescribeGroupResponse
@@ -779,7 +824,7 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
  * Use `create(DescribeGroupResponseSchema)` to create a new message.
  */
 export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 26);
+  messageDesc(file_cluster_v1_cluster, 27);
 
 /**
  * @generated from message cluster.v1.GroupMember
@@ -813,7 +858,7 @@ export type GroupMember = Message<"cluster.v1.GroupMember"> & {
  * Use `create(GroupMemberSchema)` to create a new message.
  */
 export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 27);
+  messageDesc(file_cluster_v1_cluster, 28);
 
 /**
  * @generated from message cluster.v1.GroupPartition
@@ -863,7 +908,7 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
  * Use `create(GroupPartitionSchema)` to create a new message.
  */
 export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 28);
+  messageDesc(file_cluster_v1_cluster, 29);
 
 /**
  * @generated from message cluster.v1.ResetGroupRequest
@@ -922,7 +967,7 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
  * Use `create(ResetGroupRequestSchema)` to create a new message.
  */
 export const ResetGroupRequestSchema: GenMessage<ResetGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 29);
+  messageDesc(file_cluster_v1_cluster, 30);
 
 /**
  * @generated from message cluster.v1.ResetGroupResponse
@@ -939,7 +984,7 @@ export type ResetGroupResponse = Message<"cluster.v1.ResetGroupResponse"> & {
  * Use `create(ResetGroupResponseSchema)` to create a new message.
  */
 export const ResetGroupResponseSchema: GenMessage<ResetGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 30);
+  messageDesc(file_cluster_v1_cluster, 31);
 
 /**
  * @generated from message cluster.v1.ResetPartition
@@ -968,7 +1013,7 @@ export type ResetPartition = Message<"cluster.v1.ResetPartition"> & {
  * Use `create(ResetPartitionSchema)` to create a new message.
  */
 export const ResetPartitionSchema: GenMessage<ResetPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 31);
+  messageDesc(file_cluster_v1_cluster, 32);
 
 /**
  * @generated from message cluster.v1.DeleteGroupRequest
@@ -990,7 +1035,7 @@ export type DeleteGroupRequest = Message<"cluster.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 32);
+  messageDesc(file_cluster_v1_cluster, 33);
 
 /**
  * @generated from message cluster.v1.DeleteGroupResponse
@@ -1003,7 +1048,7 @@ export type DeleteGroupResponse = Message<"cluster.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 33);
+  messageDesc(file_cluster_v1_cluster, 34);
 
 /**
  * @generated from enum cluster.v1.MemberRole

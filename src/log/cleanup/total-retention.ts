@@ -1,0 +1,77 @@
+/** The limit for the size of all topics together. They share the segments, so it removes whole ones. */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { GROUPS_TOPIC } from "../../base/index.ts";
+import type { Removal } from "../format/topic-entry.ts";
+import type { Segment } from "../segment/segment.ts";
+import type { CommittedTopics } from "../topics/committed-topics.ts";
+import { dropCountMax } from "./retention.ts";
+
+/** Partitions that are looked at in one turn of the event loop. */
+const LOOKS_PER_TURN = 5_000;
+
+export interface TotalRule {
+  readonly bytesMax: number;
+  /** The index of the last cut that was carried out; 0 if it is not known. */
+  readonly cutIndex: number;
+}
+
+/** The removal of all records before a segment, except those of consumer groups. */
+export interface TotalCut {
+  /** The first index of that segment, and its first offset of `default`. */
+  readonly index: number;
+  readonly offset: number;
+  /** The time of the last append before it, in ms since 1970. */
+  readonly appendedAt: number;
+  /** Undefined if the state before the segment is damaged. Nothing may be removed then. */
+  readonly removals: readonly Removal[] | undefined;
+  /** Whether records of consumer groups are before it, and keep their segments on the disk. */
+  readonly hasGroups: boolean;
+}
+
+/**
+ * The position of the first segment to keep: the newest segments stay, as many as fit into the limit,
+ * and always the active one. Older ones do not count, so that segments which wait for their deletion
+ * cost no further records. A cut advances by at most a tenth of the segments, so that a wrong setting
+ * can be noticed. Undefined if there is nothing to cut.
+ */
+export function firstKept(
+  segments: readonly Pick<Segment, "firstIndex" | "sizeBytes">[],
+  { bytesMax, cutIndex }: TotalRule,
+  commitIndex: number,
+): number | undefined {
+  let bytes = 0;
+  const lastExcess = segments.findLastIndex(({ sizeBytes }) => (bytes += sizeBytes) > bytesMax);
+  const lastCommitted = segments.findLastIndex(({ firstIndex }) => firstIndex <= commitIndex + 1);
+  const done = Math.max(
+    0,
+    segments.findLastIndex(({ firstIndex }) => firstIndex <= cutIndex),
+  );
+  const kept = Math.min(lastExcess + 1, lastCommitted, done + dropCountMax(segments.length));
+  return kept > done ? kept : undefined;
+}
+
+/** Reads the state before one segment, and no records. Undefined if the log is within the limit. */
+export async function planTotalCut(
+  segments: readonly Segment[],
+  committed: CommittedTopics,
+  rule: TotalRule,
+): Promise<TotalCut | undefined> {
+  const segment = segments[firstKept(segments, rule, committed.index) ?? -1];
+  if (segment === undefined) return undefined;
+  const { firstIndex: index, nextOffset: offset, appendedAt } = segment.head;
+  const before = await segment.topicsBefore();
+  if (before === undefined)
+    return { index, offset, appendedAt, removals: undefined, hasGroups: false };
+  const removals: Removal[] = [];
+  let hasGroups = false;
+  for (let at = 0; at < before.count; at++) {
+    if (at % LOOKS_PER_TURN === LOOKS_PER_TURN - 1) await nextTurn();
+    const row = before.at(at);
+    const found = committed.table.partition(row);
+    if (found === undefined || row.nextOffset <= found.lowestOffset) continue;
+    const { topicId, partition, nextOffset, appendedBytes } = row;
+    if (found.topic.name === GROUPS_TOPIC) hasGroups = true;
+    else removals.push({ topicId, partition, offset: nextOffset, removedBytes: appendedBytes });
+  }
+  return { index, offset, appendedAt, removals, hasGroups };
+}

@@ -1,0 +1,110 @@
+/** The limit for all topics, in a cluster with real disks. */
+import assert from "node:assert/strict";
+import { readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import kafkajs from "kafkajs";
+import type { Agent } from "../../src/agent/index.ts";
+import { systemClock } from "../../src/base/index.ts";
+import * as limits from "../support/limits.ts";
+import { startCluster, until } from "../support/cluster.ts";
+import { runCli } from "../support/server.ts";
+
+const SEGMENT_BYTES = 16 * 1024;
+const TOTAL_BYTES = 8 * SEGMENT_BYTES;
+const value = new Uint8Array(4_000);
+
+function bytesOnDisk({ dataDir }: Agent): number {
+  const folder = join(dataDir, "logs", "default");
+  const stores = readdirSync(folder).filter((name) => name.endsWith(".log"));
+  const sizeOf = (name: string): number =>
+    statSync(join(folder, name), { throwIfNoEntry: false })?.size ?? 0;
+  return stores.reduce((sum, name) => sum + sizeOf(name), 0);
+}
+
+/** The group `billing` commits the first record of `quiet`, and leaves. */
+async function consumeFirstRecord({ kafkaAddress = "" }: Agent): Promise<void> {
+  const kafka = new kafkajs.Kafka({ brokers: [kafkaAddress], logLevel: kafkajs.logLevel.NOTHING });
+  const consumer = kafka.consumer({ groupId: "billing", maxWaitTimeInMs: 10 });
+  const committed = new Promise((resolve) => consumer.on(consumer.events.COMMIT_OFFSETS, resolve));
+  await consumer.subscribe({ topic: "quiet", fromBeginning: true });
+  await consumer.run({ eachMessage: () => Promise.resolve() });
+  await committed;
+  await consumer.disconnect();
+}
+
+test("the oldest records of all topics leave the disks; groups, topics and producers stay", async (t) => {
+  const after = systemClock.after.bind(systemClock);
+  t.mock.method(systemClock, "after", (ms: number, task: () => void) => {
+    // Time limits of the same length must stay.
+    const isPass =
+      ms === limits.retentionIntervalMs && /Retention\.start/.test(new Error().stack ?? "");
+    return after(isPass ? 20 : ms, task);
+  });
+  const servers = await startCluster(t, 3, {
+    settings: { segmentBytes: SEGMENT_BYTES, retentionTotalBytes: TOTAL_BYTES, kafkaGroupDelay: 0 },
+    // The fourth one has no coordinator for members.
+    settingsFor: (at) => ({ kafkaPort: at < 3 ? "auto" : 0 }),
+  });
+  let leader = await servers.untilLed();
+  const settings = { "retention.ms": "-1", team: "shop" };
+  await leader.replica.changeTopic({ kind: "create", name: "quiet", settings });
+  await leader.replica.changeTopic({ kind: "create", name: "busy", partitions: 2 });
+  const { id, epoch } = await leader.replica.createProducer("p");
+  const stamped = async (sequence: number): Promise<number> => {
+    const options = { to: { topic: "quiet", partition: 0 }, stamp: { id, epoch, sequence } };
+    return (await leader.replica.append({ value }, options)).baseOffset;
+  };
+  await stamped(0);
+  await consumeFirstRecord(leader);
+
+  // The second round meets the copy of the groups that the first one has written.
+  for (let round = 0; round < 2; round++) {
+    const roundIndex = leader.replica.status.lastIndex;
+    for (let at = 0; at < 30; at++) {
+      await leader.replica.append({ value });
+      await leader.replica.append({ value }, { to: { topic: "busy", partition: at % 2 } });
+    }
+    // Followers have other segment boundaries.
+    const isSmall = (agent: Agent): boolean =>
+      bytesOnDisk(agent) <= TOTAL_BYTES + (agent === leader ? 0 : 2 * SEGMENT_BYTES);
+    const firstIndexOf = ({ dataDir }: Agent): number =>
+      Math.min(
+        ...readdirSync(join(dataDir, "logs", "default")).flatMap((name) => parseInt(name) || []),
+      );
+    await until(
+      () => servers.agents.every((agent) => isSmall(agent) && firstIndexOf(agent) > roundIndex),
+      () =>
+        `the disks have ${servers.agents.map(bytesOnDisk).join()} bytes from ${servers.agents.map(firstIndexOf).join()}`,
+      20_000,
+    );
+  }
+  assert.ok(
+    bytesOnDisk(leader) > TOTAL_BYTES - 2 * SEGMENT_BYTES,
+    "no more is deleted than needed",
+  );
+
+  // A new server has nothing but the segments that are left.
+  const fresh = await servers.start(3);
+  await servers.untilVoters(4);
+  const address = ["--address", leader.rpcAddress];
+  await runCli(["cluster", "transfer-leader", "--to", "d", ...address]);
+  await until(() => fresh.replica.isLeading, "the new server does not lead");
+  leader = fresh;
+  const quiet = leader.replica.topicTable.named("quiet");
+  assert.deepEqual([quiet?.settings, quiet?.partitions[0]?.lowestOffset], [settings, 1]);
+  assert.deepEqual([await stamped(0), await stamped(1)], [0, 1], "a repetition is recognised");
+  const group = await runCli(["group", "describe", "billing", ...address]);
+  assert.match(group.stdout, /^quiet +0 +1 +2 +1/m, group.stderr);
+  for (const partition of [0, 1]) {
+    const records = leader.replica.recordsAt({ topic: "busy", partition }) ?? assert.fail();
+    assert.ok(records.lowestOffset > 15 && records.lowestOffset < 30);
+    assert.ok((await leader.replica.read(records.lowestOffset, 1, undefined, records)).length > 0);
+  }
+  assert.ok(leader.replica.lowestOffset > 30 && leader.replica.lowestOffset < 60);
+  const status = await runCli(["cluster", "status", ...address]);
+  assert.match(
+    status.stdout,
+    /^all topics: 4 with 5 partitions, \d+ bytes, limited to 131072 bytes/m,
+  );
+});
