@@ -30,7 +30,7 @@ ARG VERSION=0.3.0-dev
 ARG REVISION=
 ARG CREATED=
 LABEL org.opencontainers.image.title="proglog" \
-      org.opencontainers.image.description="A distributed commit log: one durable, totally ordered, append-only log" \
+      org.opencontainers.image.description="A distributed commit log with topics, for clients of Kafka, gRPC and HTTP" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}" \
       org.opencontainers.image.revision="${REVISION}" \
@@ -46,8 +46,8 @@ COPY LICENSE package.json ./
 COPY proto proto
 COPY --from=dependencies /app/node_modules node_modules
 COPY --from=build /app/dist dist
-# RPC, gossip, health, and RPC for clients in other networks. EXPOSE does not publish them.
-EXPOSE 8400 8401/tcp 8401/udp 8402 8403
+# RPC, gossip, health, RPC for clients in other networks, and Kafka. EXPOSE does not publish them.
+EXPOSE 8400 8401/tcp 8401/udp 8402 8403 9092
 VOLUME /var/lib/proglog
 USER 65532:65532
 STOPSIGNAL SIGTERM

@@ -7,6 +7,8 @@ bind-addr: 0.0.0.0:8401
 rpc-port: 8400
 health-port: 8402
 advertise-rpc-addr: log-0.example.com:8400
+# Kafka clients get the host of advertise-rpc-addr. They need a certificate, or a password of kafka-users-file.
+kafka-port: 9092
 bootstrap-expect: 3
 start-join-addrs:
   - log-0.example.com:8401

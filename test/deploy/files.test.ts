@@ -58,7 +58,8 @@ describe("compose.yaml", () => {
       assert.equal(service.hostname, name);
       assert.deepEqual(service.volumes, [`${name}:/var/lib/proglog`]);
       assert.ok(name in compose.volumes);
-      for (const port of service.ports) assert.match(port, /^127\.0\.0\.1:84\d0:8403$/);
+      for (const port of service.ports)
+        assert.match(port, /^127\.0\.0\.1:(84\d0:8403|9\d\d2:9092)$/);
       assert.ok(parseInt(service.stop_grace_period) > 30);
       assert.equal(service.read_only, true);
       assert.deepEqual(service.cap_drop, ["ALL"]);
@@ -66,7 +67,7 @@ describe("compose.yaml", () => {
   });
 
   test("the agent accepts the settings of each server, once there is a key", async () => {
-    for (const [name, { environment }] of services) {
+    for (const [name, { environment, ports }] of services) {
       const { NODE_OPTIONS, PROGLOG_GOSSIP_KEY, ...env } = environment;
       assert.match(PROGLOG_GOSSIP_KEY ?? "", /^\$\{PROGLOG_GOSSIP_KEY:\?/, "it must be given");
       assert.match(NODE_OPTIONS ?? "", /max-old-space-size-percentage/);
@@ -75,6 +76,7 @@ describe("compose.yaml", () => {
       assert.ok(config.startJoinAddrs.includes(`${name}:8401`));
       assert.equal(config.advertiseRpcAddr, `${name}:8400`);
       assert.equal(config.externalPort, 8403);
+      assert.ok(ports.includes(`${config.advertiseKafkaAddr}:${config.kafkaPort}`));
     }
   });
 
@@ -126,6 +128,7 @@ describe("the systemd unit", () => {
     const config = await loadConfig({ configFile, env: { PROGLOG_GOSSIP_KEY: GOSSIP_KEY } });
     assert.equal(config.dataDir, "/var/lib/proglog");
     assert.equal(config.healthPort, 8402);
+    assert.equal(config.kafkaPort, 9092);
     assert.match(unit, /^StateDirectory=proglog$/m);
     assert.equal(config.startJoinAddrs.length, 3);
   });

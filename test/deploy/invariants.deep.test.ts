@@ -182,6 +182,29 @@ describe("for all values", needsHelm, () => {
     }
   });
 
+  test("the Kafka port is in the pod, both Services and the network policy, or in none", async () => {
+    for (const { objects, set, name } of await cases()) {
+      const isOpen = name === "gateway" || name === "nodeport";
+      const env = environmentOf(set, "proglog-2");
+      const { spec, container } = podOf(set);
+      const address = "proglog-2.proglog-headless.logs.svc.cluster.local:9092";
+      assert.equal(env.get("PROGLOG_ADVERTISE_KAFKA_ADDR"), isOpen ? address : undefined, name);
+      const port = container.ports?.find((each) => each.name === "kafka")?.containerPort;
+      assert.equal(port?.toString(), env.get("PROGLOG_KAFKA_PORT"), name);
+      const ports = services(objects).flatMap((service) => service.spec?.ports ?? []);
+      assert.equal(ports.filter(({ targetPort }) => targetPort === "kafka").length, isOpen ? 2 : 0);
+      for (const policy of all(objects, "NetworkPolicy"))
+        assert.equal(JSON.stringify(policy).includes('{"port":"kafka"}'), isOpen, name);
+      const mount = container.volumeMounts?.find((each) => each.name === "kafka-users");
+      const [item] = spec.volumes?.find((each) => each.name === "kafka-users")?.secret?.items ?? [];
+      assert.equal(
+        env.get("PROGLOG_KAFKA_USERS_FILE"),
+        mount && `${mount.mountPath}/${item?.path}`,
+      );
+      assert.equal(mount !== undefined, name === "gateway");
+    }
+  });
+
   test("the external address of a pod has a port, and is in its certificate", async () => {
     const byName = new Map((await cases()).map((one) => [one.name, one]));
     const told = (name: string): string => {

@@ -53,6 +53,8 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
   ],
   ["default", "tls.existingSecret=x", /tls\.existingSecret is set, .*: set tls\.mode to secret/],
   // Contradictions.
+  ["default", "kafka.existingSecret=x", /no port for Kafka clients: set ports\.kafka=9092/],
+  ["default", "ports.kafka=8400", /ports\.kafka and ports\.rpc are both 8400/],
   ["nodeport", "tls.insecure=false", /tls\.mode: with disabled, .*: set tls\.insecure=true/],
   ["default", "tls.insecure=true", /tls\.insecure: true contradicts tls\.mode csi: remove it/],
   [

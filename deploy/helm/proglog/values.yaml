@@ -30,8 +30,12 @@ cluster:
 # Settings of the agent, by their names in a file (`proglog agent --help`).
 config:
   fsync: always
+  # Of the topic default only, and only for a new cluster.
   retention-bytes: 0
   retention-ms: 0
+  # Deletes the oldest records of all topics above this size, whatever their own retention is. Default: no limit. Keep
+  # it well below persistence.size: docs/operations.md, "Limit the size of all topics".
+  # retention-total-bytes: 7GiB
   log-level: info
   log-format: json
   access-log: "off"
@@ -72,12 +76,20 @@ acl:
   # A ConfigMap with a key policy.csv.
   existingConfigMap: ""
 
+kafka:
+  # A Secret with the passwords of Kafka clients. Without it, they need a certificate, unless tls.mode is disabled.
+  #   proglog kafka-user reports >> kafka-users; kubectl create secret generic proglog-kafka --from-file=kafka-users
+  existingSecret: ""
+  secretKey: kafka-users
+
 ports:
   rpc: 8400
   gossip: 8401
   health: 8402
   # A separate port for HTTP; 0: HTTP only on the RPC port.
   http: 0
+  # For Kafka clients inside of Kubernetes, usually 9092; 0: off.
+  kafka: 0
   # Target port of the Services of externalAccess.
   external: 8403
 
@@ -154,7 +166,7 @@ externalAccess:
 
 networkPolicy:
   enabled: false
-  # Clients that may reach the RPC and HTTP ports, as NetworkPolicyPeers. Empty: all.
+  # Clients that may reach the RPC, HTTP and Kafka ports, as NetworkPolicyPeers. Empty: all.
   clients: []
 
 monitoring:

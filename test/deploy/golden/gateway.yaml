@@ -19,6 +19,7 @@ data:
     log-level: info
     retention-bytes: 0
     retention-ms: 0
+    retention-total-bytes: 80GiB
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -79,6 +80,7 @@ spec:
         - port: rpc
         - port: external
         - port: http
+        - port: kafka
     - ports:
         - port: health
 ---
@@ -239,6 +241,10 @@ spec:
       port: 8080
       targetPort: http
       appProtocol: https
+    - name: kafka
+      port: 9092
+      targetPort: kafka
+      appProtocol: https
 ---
 apiVersion: v1
 kind: Service
@@ -385,6 +391,10 @@ spec:
       port: 8401
       targetPort: gossip-udp
       protocol: UDP
+    - name: kafka
+      port: 9092
+      targetPort: kafka
+      appProtocol: https
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -437,7 +447,7 @@ spec:
         app.kubernetes.io/instance: proglog
         app.kubernetes.io/component: server
       annotations:
-        checksum/config: f065b4e85c927f8a484fec49785c0260846135138b77f468e74d9082f4dfd1eb
+        checksum/config: 1ac291417ad8e9ad89c9b0d58a7f9104605b247760c92af74407e7685db13359
     spec:
       serviceAccountName: proglog
       automountServiceAccountToken: false
@@ -516,6 +526,12 @@ spec:
               value: $(POD_NAME).proglog-headless.logs.svc.cluster.local:8400
             - name: PROGLOG_ADVERTISE_HTTP_ADDR
               value: $(POD_NAME).proglog-headless.logs.svc.cluster.local:8080
+            - name: PROGLOG_KAFKA_PORT
+              value: "9092"
+            - name: PROGLOG_ADVERTISE_KAFKA_ADDR
+              value: $(POD_NAME).proglog-headless.logs.svc.cluster.local:9092
+            - name: PROGLOG_KAFKA_USERS_FILE
+              value: /etc/proglog/kafka/users
             - name: PROGLOG_ADVERTISE_EXTERNAL_ADDR
               value: $(POD_NAME).log.example.com:443
             - name: PROGLOG_EXTERNAL_PORT
@@ -557,6 +573,8 @@ spec:
               containerPort: 8403
             - name: http
               containerPort: 8080
+            - name: kafka
+              containerPort: 9092
           startupProbe:
             grpc:
               port: 8402
@@ -602,6 +620,9 @@ spec:
             - name: acl
               mountPath: /etc/proglog/acl
               readOnly: true
+            - name: kafka-users
+              mountPath: /etc/proglog/kafka
+              readOnly: true
       volumes:
         - name: tmp
           emptyDir:
@@ -633,6 +654,13 @@ spec:
             items:
               - key: policy.csv
                 path: policy.csv
+        - name: kafka-users
+          secret:
+            secretName: proglog-kafka
+            defaultMode: 440
+            items:
+              - key: kafka-users
+                path: users
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -13,6 +13,7 @@ data:
   proglog.yaml: |
     access-log: "off"
     fsync: always
+    kafka-create-topics: true
     log-format: json
     log-level: info
     retention-bytes: 0
@@ -106,6 +107,10 @@ spec:
       port: 8400
       targetPort: rpc
       appProtocol: grpc
+    - name: kafka
+      port: 9092
+      targetPort: kafka
+      appProtocol: tcp
 ---
 apiVersion: v1
 kind: Service
@@ -208,6 +213,10 @@ spec:
       port: 8401
       targetPort: gossip-udp
       protocol: UDP
+    - name: kafka
+      port: 9092
+      targetPort: kafka
+      appProtocol: tcp
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -258,7 +267,7 @@ spec:
         app.kubernetes.io/instance: proglog
         app.kubernetes.io/component: server
       annotations:
-        checksum/config: 7c57904b4b00aeaa288236ae10ddabb52369416597dd68ac8879f938af0c2ba2
+        checksum/config: c772f44c221d83cb51b4e44ee25ed1ca63e50d0c9c6b168ec81040b1befd9800
     spec:
       serviceAccountName: proglog
       automountServiceAccountToken: false
@@ -329,6 +338,10 @@ spec:
               value: "8402"
             - name: PROGLOG_ADVERTISE_RPC_ADDR
               value: $(POD_NAME).proglog-headless.logs.svc.cluster.local:8400
+            - name: PROGLOG_KAFKA_PORT
+              value: "9092"
+            - name: PROGLOG_ADVERTISE_KAFKA_ADDR
+              value: $(POD_NAME).proglog-headless.logs.svc.cluster.local:9092
             - name: PROGLOG_ADVERTISE_EXTERNAL_ADDR
               value: 127.0.0.1:3084$(POD_INDEX)
             - name: PROGLOG_EXTERNAL_PORT
@@ -362,6 +375,8 @@ spec:
               containerPort: 8402
             - name: external
               containerPort: 8403
+            - name: kafka
+              containerPort: 9092
           startupProbe:
             grpc:
               port: 8402

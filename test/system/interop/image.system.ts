@@ -8,6 +8,7 @@ import { chownSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
+import { root } from "../../support/root.ts";
 import { Containers, IMAGE, needsContainers, USER } from "../support/containers.ts";
 import type { Ended, RunOptions } from "../support/containers.ts";
 
@@ -18,6 +19,15 @@ const NAMES = ["log-0", "log-1", "log-2"];
 const STOP_SECONDS = 40;
 /** Name resolution of restarted containers is slow. */
 const PATIENCE_MS = 180_000;
+
+/** Appends one record with kafkajs. Arguments: the folder of kafkajs, a bootstrap server, the value. */
+const KAFKA_PRODUCER = `const [folder, broker, value] = process.argv.slice(1);
+  const { Kafka } = require(folder);
+  const kafka = new Kafka({ brokers: [broker], connectionTimeout: 30000, retry: { retries: 10 } });
+  const producer = kafka.producer({ idempotent: true });
+  producer.connect()
+    .then(() => producer.send({ topic: "default", messages: [{ value }] }))
+    .then(() => producer.disconnect());`;
 
 describe("the image", needsContainers, () => {
   let containers: Containers;
@@ -177,10 +187,13 @@ describe("the image", needsContainers, () => {
     produce("four");
     start("log-0");
     untilWhole(3);
+    // At least one of them is not the leader, and has to name it.
+    produceWithKafka("log-1", "five");
+    produceWithKafka("log-2", "six");
     for (const name of NAMES) {
       const values = exec(name, "consume", "--address", `dns:${name}:8400`).stdout.split("\n");
       const ours = values.filter((value) => value !== "" && !value.startsWith("smoke "));
-      assert.deepEqual(ours, ["one", "two", "three", "four"], name);
+      assert.deepEqual(ours, ["one", "two", "three", "four", "five", "six"], name);
     }
   });
 
@@ -192,6 +205,8 @@ describe("the image", needsContainers, () => {
         ...{ PROGLOG_NODE_NAME: name, PROGLOG_BIND_ADDR: "0.0.0.0:8401", PROGLOG_INSECURE: "true" },
         ...{ PROGLOG_ADVERTISE_RPC_ADDR: `${name}:8400`, PROGLOG_GOSSIP_KEY: gossipKey },
         ...{ PROGLOG_START_JOIN_ADDRS: others.join(","), PROGLOG_BOOTSTRAP_EXPECT: "3" },
+        PROGLOG_KAFKA_PORT: "9092",
+        PROGLOG_ADVERTISE_KAFKA_ADDR: `${name}:9092`,
       },
     });
   }
@@ -209,6 +224,15 @@ describe("the image", needsContainers, () => {
   function produce(value: string): void {
     const { code, stderr } = client("produce", "--value", value, "--timeout", "30");
     assert.equal(code, 0, stderr);
+  }
+
+  /** kafkajs has no dependencies, so the Node of the image can run it from a volume. */
+  function produceWithKafka(name: string, value: string): void {
+    const volumes = [`${join(root, "node_modules", "kafkajs")}:/kafkajs:ro`];
+    const options = { network: NETWORK, volumes, more: ["--entrypoint", "/nodejs/bin/node"] };
+    const args = ["-e", KAFKA_PRODUCER, "/kafkajs", `${name}:9092`, value];
+    const { code, stdout, stderr } = containers.run(options, ...args);
+    assert.equal(code, 0, stdout + stderr);
   }
 
   /** Runs a client in its own container. */

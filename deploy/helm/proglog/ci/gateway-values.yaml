@@ -4,8 +4,9 @@ cluster: { bootstrapExpect: 3 }
 gossip: { existingSecret: proglog-gossip }
 tls: { issuer: { name: proglog }, extraDnsNames: [log.example.com] }
 acl: { existingConfigMap: proglog-policy }
-ports: { http: 8080 }
-config: { autopilot-remove-after: 3d, autopilot-voters-min: 3 }
+ports: { http: 8080, kafka: 9092 }
+kafka: { existingSecret: proglog-kafka }
+config: { autopilot-remove-after: 3d, autopilot-voters-min: 3, retention-total-bytes: 80GiB }
 antiAffinity: hard
 nodeSelector: { cloud.google.com/gke-nodepool: log }
 tolerations: [{ key: dedicated, operator: Equal, value: log, effect: NoSchedule }]

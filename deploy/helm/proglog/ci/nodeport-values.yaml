@@ -1,6 +1,8 @@
 # For kind: plaintext, on ports of the machine.
 gossip: { existingSecret: proglog-gossip }
 tls: { mode: disabled, insecure: true }
+ports: { kafka: 9092 }
+config: { kafka-create-topics: true }
 externalAccess:
   mode: nodePort
   nodePort: { host: 127.0.0.1 }

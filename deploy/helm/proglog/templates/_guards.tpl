@@ -86,6 +86,9 @@ solution.
 {{- if and (eq $tls.mode "disabled") (include "proglog.hasPolicy" .) -}}
 {{- fail "acl: without TLS, clients have no identity, and the access list would reject all of them: use another tls.mode, or remove the access list" -}}
 {{- end -}}
+{{- if and (include "proglog.kafkaUsers" .) (eq 0 (int .Values.ports.kafka)) -}}
+{{- fail "kafka.existingSecret is set, but there is no port for Kafka clients: set ports.kafka=9092, or remove the Secret" -}}
+{{- end -}}
 {{- if and .Values.acl.policy .Values.acl.existingConfigMap -}}
 {{- fail "acl: policy and existingConfigMap are both set: remove one of them" -}}
 {{- end -}}

@@ -128,6 +128,11 @@ setting http-allow-host, so its values are included.
 {{- if or .Values.acl.policy .Values.acl.existingConfigMap -}}yes{{- end -}}
 {{- end -}}
 
+{{/* The Secret with the users of Kafka clients. With --reuse-values, an upgrade may lack the whole section. */}}
+{{- define "proglog.kafkaUsers" -}}
+{{- (.Values.kafka).existingSecret | default "" -}}
+{{- end -}}
+
 {{- define "proglog.podSecurity" -}}
 runAsNonRoot: true
 runAsUser: 65532

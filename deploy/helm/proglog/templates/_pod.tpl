@@ -45,6 +45,16 @@
 - name: PROGLOG_ADVERTISE_HTTP_ADDR
   value: $(POD_NAME).{{ include "proglog.podDomain" . }}:{{ .Values.ports.http }}
 {{- end }}
+{{- if gt (int .Values.ports.kafka) 0 }}
+- name: PROGLOG_KAFKA_PORT
+  value: {{ .Values.ports.kafka | quote }}
+- name: PROGLOG_ADVERTISE_KAFKA_ADDR
+  value: $(POD_NAME).{{ include "proglog.podDomain" . }}:{{ .Values.ports.kafka }}
+{{- end }}
+{{- if include "proglog.kafkaUsers" . }}
+- name: PROGLOG_KAFKA_USERS_FILE
+  value: /etc/proglog/kafka/users
+{{- end }}
 {{- with include "proglog.externalAddress" . }}
 - name: PROGLOG_ADVERTISE_EXTERNAL_ADDR
   value: {{ . }}

@@ -33,6 +33,9 @@ spec:
         {{- if gt (int .Values.ports.http) 0 }}
         - port: http
         {{- end }}
+        {{- if gt (int .Values.ports.kafka) 0 }}
+        - port: kafka
+        {{- end }}
     # Probes and Prometheus. This port has only health checks and metrics.
     - ports:
         - port: health

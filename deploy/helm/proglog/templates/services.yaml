@@ -25,6 +25,12 @@ spec:
       port: {{ .Values.ports.gossip }}
       targetPort: gossip-udp
       protocol: UDP
+    {{- if gt (int .Values.ports.kafka) 0 }}
+    - name: kafka
+      port: {{ .Values.ports.kafka }}
+      targetPort: kafka
+      appProtocol: {{ ternary "tcp" "https" (eq .Values.tls.mode "disabled") }}
+    {{- end }}
 ---
 # For clients in the cluster: any ready server. It returns the addresses of the others.
 apiVersion: v1
@@ -48,4 +54,10 @@ spec:
       port: {{ .Values.ports.http }}
       targetPort: http
       appProtocol: {{ ternary "http" "https" (eq .Values.tls.mode "disabled") }}
+    {{- end }}
+    {{- if gt (int .Values.ports.kafka) 0 }}
+    - name: kafka
+      port: {{ .Values.ports.kafka }}
+      targetPort: kafka
+      appProtocol: {{ ternary "tcp" "https" (eq .Values.tls.mode "disabled") }}
     {{- end }}

@@ -109,6 +109,10 @@ spec:
             - name: http
               containerPort: {{ .Values.ports.http }}
             {{- end }}
+            {{- if gt (int .Values.ports.kafka) 0 }}
+            - name: kafka
+              containerPort: {{ .Values.ports.kafka }}
+            {{- end }}
           # The log is open. This can take minutes after a crash, but needs no majority.
           startupProbe:
             grpc:
@@ -158,6 +162,11 @@ spec:
               mountPath: /etc/proglog/acl
               readOnly: true
             {{- end }}
+            {{- if include "proglog.kafkaUsers" . }}
+            - name: kafka-users
+              mountPath: /etc/proglog/kafka
+              readOnly: true
+            {{- end }}
       volumes:
         - name: tmp
           emptyDir:
@@ -179,6 +188,15 @@ spec:
             items:
               - key: policy.csv
                 path: policy.csv
+        {{- end }}
+        {{- with include "proglog.kafkaUsers" . }}
+        - name: kafka-users
+          secret:
+            secretName: {{ . | quote }}
+            defaultMode: 0440
+            items:
+              - key: {{ $.Values.kafka.secretKey | default "kafka-users" | quote }}
+                path: users
         {{- end }}
   volumeClaimTemplates:
     - metadata:
