@@ -21,7 +21,7 @@ test("the commands about topics, from the creation to the deletion", async () =>
   assert.match(partial.stderr, /partition 0 of 2: choose another with --partition/);
   assert.equal(
     await run("cluster delete-before 2 --topic orders --partition 1 --json"),
-    '{"lowest":2}\n',
+    '{"topic":"orders","partition":1,"from":0,"to":2,"lowest":2}\n',
   );
   assert.equal(await run("consume --topic orders --partition 1"), "c\n");
   await run("topic set orders --partitions 3 --set x.team=shop");
@@ -52,6 +52,36 @@ test("a missing topic is created only on request, and its name is checked", asyn
   assert.equal(invalid.code, 2, invalid.stderr);
   const alone = await runCli(["cluster", "delete-before", "1", "--partition", "2", ...address]);
   assert.match(alone.stderr, /--partition needs --topic/);
+});
+
+test("commands that destroy say where, and refuse an offset for several partitions", async () => {
+  await using server = await startTestServer();
+  const run = (words: string): ReturnType<typeof runCli> =>
+    runCli([...words.split(" "), "--address", server.address], { input: "a\nb\nc\nd\n" });
+  const created = await run(
+    "topic create orders --partitions 2 --set segmnet.ms=1 --set flush.ms=1",
+  );
+  assert.match(created.stderr, /did you mean segment\.ms\?\): it is stored, and has no effect/);
+  assert.match(created.stderr, /flush\.ms is stored, and has no effect/);
+  await run("produce --topic orders --partition 0");
+  const first = await run("cluster delete-before 1 -t orders");
+  assert.match(first.stdout, /^orders, partition 0: records below 1 are deleted \(offset 0\)/);
+  assert.match(first.stderr, /orders has 2 partitions.* partition 0/);
+  const named = await run("cluster delete-before 3 -t orders -p 0 --json");
+  const deleted = { topic: "orders", partition: 0, from: 1, to: 3, lowest: 3 };
+  assert.deepEqual([JSON.parse(named.stdout), named.stderr], [deleted, ""]);
+  assert.match(
+    (await run("cluster delete-before 2 -t orders -p 0")).stdout,
+    /was no record below 2/,
+  );
+  for (const command of ["delete-before 4", "erase 3"]) {
+    const all = await run(`cluster ${command} -t orders -p all`);
+    assert.deepEqual([all.code, all.stdout], [1, ""]);
+    assert.match(all.stderr, /each has its own offsets/);
+  }
+  await run("produce");
+  assert.match((await run("cluster erase 1 -p all")).stdout, /^default, partition 0: .* offset 1 /);
+  assert.match((await run("cluster set --retention 1d")).stdout, /86400000 ms .*topic default/);
 });
 
 test("topic set rejects a call without a change, and the topic default", async () => {

@@ -1,11 +1,18 @@
 import type { Command } from "commander";
-import { DEFAULT_TOPIC } from "../../base/index.ts";
 import type { ClusterClient, ClusterMember, ClusterStatus } from "../../client/index.ts";
-import { addTopicOptions, partitionAlone, wholeNumber } from "../client-options.ts";
+import { wholeNumber } from "../client-options.ts";
 import { recover } from "../offline/cluster-recover.ts";
 import type { RecoverOptions } from "../offline/cluster-recover.ts";
-import { addOperatorCommand, clientOf, setting } from "../operator.ts";
+import { addPartitionOptions, findPartition } from "../one-partition.ts";
+import {
+  addOperatorCommand,
+  clientOf,
+  retentionBytesOption,
+  retentionMsOption,
+  retentionOption,
+} from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
+import { counted } from "../output/counted.ts";
 import { offsetsInWords } from "../output/offsets.ts";
 import { table } from "../output/table.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
@@ -43,7 +50,7 @@ export function define(command: Command, run: Run): void {
 
   addCommand(
     "status",
-    "show the members, the leader, and how far each server has replicated the log",
+    "show the members, the leader, the size of all topics, and how far each server has replicated them",
     async (context, client) => {
       const status = await client.ask("GetStatus", {});
       if (context.json) context.out.json(status);
@@ -79,46 +86,52 @@ export function define(command: Command, run: Run): void {
   ).option("--force", "remove it even if no majority of the remaining voters can be reached");
   addCommand(
     "set",
-    "change the retention of the log on all servers",
-    async ({ out, json }, client, { retentionBytes, retentionMs }) => {
+    "change the retention of the topic default on all servers",
+    async ({ out, json }, client, { retentionBytes, retention, retentionMs = retention }) => {
       const kept = await client.ask("SetRetention", { retentionBytes, retentionMs });
       if (json) out.json(kept);
       else out.line(retentionLine(kept));
     },
   )
-    .option(
-      "--retention-bytes <size>",
-      "delete the oldest segments when the log is larger than this, like 10GB; 0: no limit",
-      setting("retentionBytes"),
+    .addOption(
+      retentionOption("delete records of default that are older than this, like 7d; 0: no limit"),
     )
-    .option(
-      "--retention-ms <duration>",
-      "delete segments that are older than this, like 7d; 0: no limit",
-      setting("retentionMs"),
+    .addOption(
+      retentionBytesOption(
+        "delete the oldest records of default when it is larger than this, like 10GB; 0: no limit",
+      ),
+    )
+    .addOption(retentionMsOption())
+    .addHelpText(
+      "after",
+      "\nFor other topics, use `proglog topic set`. The servers' setting --retention-total-bytes limits all\n" +
+        "topics together.",
     );
   const deleteBefore = addCommand(
     "delete-before",
-    "delete all records below an offset on all servers",
-    async ({ out, json }, client, { topic, partition }, [offset = ""]) => {
-      if (topic === undefined && partition !== undefined) throw partitionAlone();
-      const { lowest } = await client.ask("DeleteBefore", { offset: Number(offset), partition });
-      if (json) out.json({ lowest });
-      else out.line(`records below ${offset} are deleted; the lowest offset is ${lowest}`);
+    "delete the records of one partition below an offset, on all servers",
+    async (context, client, options, [word = ""]) => {
+      const offset = Number(word);
+      const { topic, partition, lowest: former } = await findPartition(context, options);
+      const { lowest } = await client.ask("DeleteBefore", { offset, partition });
+      const from = former === undefined ? undefined : Math.min(former, offset);
+      const deleted = `${deletedInWords(from, offset)}; the lowest offset is ${lowest}`;
+      if (context.json) context.out.json({ topic, partition, from, to: offset, lowest });
+      else context.out.line(`${topic}, partition ${partition}: ${deleted}`);
     },
   ).argument("<offset>", "first offset to keep", wholeNumber(0));
-  addTopicOptions(deleteBefore);
+  addPartitionOptions(deleteBefore);
   const erase = addCommand(
     "erase",
-    "erase the content of one record, or of all records up to <end>, on all servers",
-    async ({ out, json }, client, { topic, partition }, [first = "", end]) => {
-      if (topic === undefined && partition !== undefined) throw partitionAlone();
+    "erase the content of one record of a partition, or of all up to <end>, on all servers",
+    async (context, client, options, [first = "", end]) => {
       const from = Number(first);
       const to = end === undefined ? from + 1 : Number(end);
+      const { topic, partition } = await findPartition(context, options);
       await client.ask("EraseRecords", { from, to, partition });
-      const of = { topic: topic ?? DEFAULT_TOPIC, partition: partition ?? 0 };
-      const what = to - from === 1 ? `offset ${from}` : `offsets ${from} to ${to - 1}`;
-      if (json) out.json({ ...of, from, to });
-      else out.line(`${of.topic}, partition ${of.partition}: the content of ${what} is erased`);
+      const erased = `the content of ${rangeInWords(from, to)} is erased`;
+      if (context.json) context.out.json({ topic, partition, from, to });
+      else context.out.line(`${topic}, partition ${partition}: ${erased}`);
     },
   )
     .argument("<offset>", "offset of the record", wholeNumber(0))
@@ -129,7 +142,7 @@ export function define(command: Command, run: Run): void {
         "disks of the servers later, usually within ten minutes. `proglog topic list` and the metric\n" +
         "proglog_log_pending_erasures show what is left. Mirrors, exports and backups keep the content.",
     );
-  addTopicOptions(erase);
+  addPartitionOptions(erase);
   defineRecover(command, run);
 }
 
@@ -164,6 +177,7 @@ function showStatus({ out }: Context, status: ClusterStatus): void {
     `default has ${offsetsInWords(lowest, next)}, committed index ${commitIndex} of ${lastIndex}`,
   );
   out.line(retentionLine(status.retention));
+  if (status.storage !== undefined) out.line(storageLine(status.storage));
   if (status.damaged) out.line(`${answeredBy} has damaged data, which is being repaired`);
   out.line("");
   out.line(table([HEADINGS, ...status.members.map(row)]));
@@ -178,5 +192,25 @@ function row(member: ClusterMember): string[] {
 function retentionLine(kept: { retentionBytes: number; retentionMs: number }): string {
   const bytes = kept.retentionBytes === 0 ? "any size" : `${kept.retentionBytes} bytes`;
   const age = kept.retentionMs === 0 ? "any age" : `${kept.retentionMs} ms`;
-  return `retention: ${bytes}, ${age}`;
+  return `retention: ${bytes}, ${age} (only of the topic default)`;
+}
+
+function storageLine(storage: NonNullable<ClusterStatus["storage"]>): string {
+  const { topics, partitions, sizeBytes, retentionTotalBytes } = storage;
+  const limit =
+    retentionTotalBytes === 0
+      ? "no limit"
+      : `limited to ${retentionTotalBytes} bytes by retention-total-bytes`;
+  return `all topics: ${topics} with ${counted(partitions, "partition")}, ${sizeBytes} bytes, ${limit}`;
+}
+
+/** `from` is undefined if the former lowest offset is not known. */
+function deletedInWords(from: number | undefined, to: number): string {
+  if (from === to) return `there was no record below ${to}`;
+  const range = from === undefined ? "" : ` (${rangeInWords(from, to)})`;
+  return `records below ${to} are deleted${range}`;
+}
+
+function rangeInWords(from: number, to: number): string {
+  return to - from === 1 ? `offset ${from}` : offsetsInWords(from, to);
 }

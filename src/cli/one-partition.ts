@@ -1,0 +1,71 @@
+/** The partition of a command that destroys records by their offsets. */
+import type { Command } from "commander";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
+import type { TopicPartition } from "../base/index.ts";
+import {
+  addressOf,
+  connectTo,
+  partitionAlone,
+  partitionsOption,
+  topicOption,
+} from "./client-options.ts";
+import type { ClientOptions, PartitionsChoice } from "./client-options.ts";
+import { notice } from "./output/notice.ts";
+import type { Context } from "./run.ts";
+
+export interface FoundPartition extends TopicPartition {
+  /** Undefined if the client may not see it. */
+  readonly lowest: number | undefined;
+}
+
+export function addPartitionOptions(command: Command): void {
+  command
+    .addOption(topicOption(`topic (default: ${DEFAULT_TOPIC})`))
+    .addOption(
+      partitionsOption("partition, from 0; all only if the topic has no other (default: 0)"),
+    );
+}
+
+/** Says that partition 0 is meant if there are others and none is named. Rejects `all` for several. */
+export async function findPartition(
+  context: Context,
+  options: ClientOptions & PartitionsChoice,
+): Promise<FoundPartition> {
+  const { topic = DEFAULT_TOPIC, partition: given } = options;
+  if (options.topic === undefined && typeof given === "number") throw partitionAlone();
+  const all = await lowestOffsets(context, options, topic);
+  const count = topic === DEFAULT_TOPIC ? 1 : all?.length;
+  if (given === ALL_PARTITIONS && count !== 1) {
+    const has = count === undefined ? "may have several" : `has ${count}`;
+    const message = `--partition all is refused: ${topic} ${has} partitions, and each has its own offsets. Run the command for each partition`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  if (given === undefined && count !== undefined && count > 1) {
+    notice(
+      context,
+      `${topic} has ${count} partitions, and this is only about partition 0: --partition selects another`,
+    );
+  }
+  const partition = typeof given === "number" ? given : 0;
+  return { topic, partition, lowest: all?.[partition] };
+}
+
+/** By partition. Undefined if the topic is not listed for this client: the command itself reports what is wrong. */
+async function lowestOffsets(
+  context: Context,
+  options: ClientOptions,
+  topic: string,
+): Promise<number[] | undefined> {
+  const { signal } = context;
+  await using client = connectTo(context, addressOf(context, options), options);
+  try {
+    if (topic === DEFAULT_TOPIC) return [(await client.offsets({ signal })).lowest];
+    // The name itself is the first one with this prefix.
+    for await (const { name, partitions } of client.topics({ prefix: topic, signal }))
+      return name === topic ? partitions.map(({ lowest }) => lowest) : undefined;
+  } catch (error) {
+    // The command may work nevertheless: for example, it needs another permission.
+    if (signal.aborted || !(error instanceof ProglogError)) throw error;
+  }
+  return undefined;
+}
