@@ -1,6 +1,12 @@
 import { InvalidArgumentError } from "commander";
 import type { Command } from "commander";
-import { DEFAULT_PARTITIONS, GROUPS_TOPIC, ProglogError, retentionOf } from "../../base/index.ts";
+import {
+  DEFAULT_PARTITIONS,
+  GROUPS_TOPIC,
+  ProglogError,
+  retentionOf,
+  topicSettingNotices,
+} from "../../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../../client/index.ts";
 import { addressOf, connectTo, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
 import {
@@ -11,6 +17,7 @@ import {
 } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
 import { counted } from "../output/counted.ts";
+import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
 import type { Context, Run } from "../run.ts";
 
@@ -44,6 +51,7 @@ export function define(command: Command, run: Run): void {
       { name, partitions, settings: settingsOf(options) },
       { signal },
     );
+    for (const text of topicSettingNotices(options.set ?? {})) notice(context, text);
     if (json) out.json({ created: name });
     else out.line(`${name} was created`);
   });
@@ -62,6 +70,7 @@ export function define(command: Command, run: Run): void {
       await using cluster = clientOf(context, options);
       const { signal, json, out } = context;
       await cluster.ask("SetTopic", { name, partitions, settings }, { signal });
+      for (const text of topicSettingNotices(settings)) notice(context, text);
       if (json) out.json({ changed: name });
       else out.line(`${name} was changed`);
     },
