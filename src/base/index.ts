@@ -75,7 +75,7 @@ export {
 export { encodeTexts } from "./records/texts.ts";
 export { ALL_PARTITIONS, partitionOfKey } from "./partitioner.ts";
 export * from "./printable.ts";
-export { readable, type ValueReader } from "./records/value.ts";
+export { located, readable, type ValueReader } from "./records/value.ts";
 export * from "./servers.ts";
 export { largestShare, Shares } from "./shares.ts";
 export { TableUsage } from "./table-usage.ts";
@@ -103,5 +103,6 @@ export {
 export { Semaphore } from "./semaphore.ts";
 export { asMeant, parseMoment, pathAsMeant } from "./input/user-input.ts";
 export { unknownOptions } from "./input/unknown-options.ts";
+export { Warnings } from "./input/warnings.ts";
 export { putVarint, VarintReader, varintSize } from "./records/varint.ts";
 export * as limits from "./limits.ts";

@@ -102,6 +102,9 @@ export const policyDecisionsPerTurn = 200;
 /** Series per metric. Later ones are combined with the label value `other`. */
 export const metricSeriesMax = 200;
 
+/** Different warnings of one kind in a program. Their number can depend on its data. */
+export const warningsMax = 1_000;
+
 /** Name and payload of a user event. */
 export const gossipEventBytesMax = 512;
 

@@ -151,6 +151,9 @@ export function unknownPartition(
   return new ProglogError(
     "UNKNOWN_LOG",
     `the topic "${topic}" has no partition ${partition}; it has ${count}, counted from 0`,
-    { details: { topic, partition: String(partition) }, notAppended: true },
+    {
+      details: { topic, partition: String(partition), partitions: String(count) },
+      notAppended: true,
+    },
   );
 }

@@ -3,16 +3,17 @@ import {
   checkRecord,
   checkTopicName,
   encodeTexts,
+  type ProducerRecord,
   ProglogError,
   type RecordInput,
 } from "../base/index.ts";
 import { notSent } from "./not-sent.ts";
-import type { RecordsOptions } from "./options.ts";
-import { warnOnce } from "./warnings.ts";
+import type { ConnectOptions, RecordsOptions } from "./options.ts";
+import { warnOfIgnoredFields } from "./warnings.ts";
 
 /** The record to append, as bytes. Throws `INVALID_ARGUMENT` or `RECORD_TOO_LARGE`. */
 export function checkAppend(
-  input: RecordInput<string | Uint8Array>,
+  input: ProducerRecord,
   expectedOffset: number | undefined,
 ): RecordInput {
   const record = inBytes(input);
@@ -28,12 +29,9 @@ export function checkAppend(
 const utf8 = (text: string): Uint8Array => Buffer.from(text);
 
 /** The record with bytes in place of its strings. Throws `INVALID_ARGUMENT`. */
-export function inBytes(record: RecordInput<string | Uint8Array>): RecordInput {
-  const encoded = encodeTexts(record, utf8);
-  // Kafka's clients have this field. It is no error, because version 0.1.0 ignored it.
-  if ("topic" in record)
-    warnOnce('the field "topic" of a record is ignored: use client.topic(name)');
-  return encoded;
+export function inBytes(record: ProducerRecord): RecordInput {
+  warnOfIgnoredFields(record);
+  return encodeTexts(record, utf8);
 }
 
 /** Throws `INVALID_ARGUMENT` unless the value is a safe integer from 0 on. */
@@ -53,6 +51,14 @@ export function checkTarget<T extends RequestedTarget>(target: T): T {
   return target;
 }
 
+/** The topic of a client's own methods; empty: `default`. Throws `INVALID_ARGUMENT`. */
+export function ownTopic({ topic, log }: ConnectOptions): string {
+  if (topic === undefined || log === undefined || topic === log) return topic ?? log ?? "";
+  throw invalid(
+    `the options "topic" and "log" name different topics, "${topic}" and "${log}": set only "topic"`,
+  );
+}
+
 /** Throws `INVALID_ARGUMENT` for invalid options of a range. */
 export function checkRecords({ from, limit, minOffset }: RecordsOptions): void {
   if (minOffset !== undefined) checkOffset(minOffset, "minOffset");
@@ -70,6 +76,6 @@ export function checkRecords({ from, limit, minOffset }: RecordsOptions): void {
 
 const WORDS: readonly string[] = ["start", "end"];
 
-function invalid(message: string): ProglogError {
+export function invalid(message: string): ProglogError {
   return new ProglogError("INVALID_ARGUMENT", message);
 }

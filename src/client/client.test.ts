@@ -127,7 +127,7 @@ test("invalid arguments are rejected before anything is sent, and named", () =>
       [undefined, /a record must be an object like { value }, not undefined/],
       [null, /not null/],
       ["a text", /not string/],
-      [{ value, headers: {} }, /headers must be an array of { key, value }/],
+      [{ value, headers: new Map() }, /headers must be an array of { key, value }/],
       [{ value, headers: null }, /headers must be an array/],
       [{ value, headers: [null] }, /headers must be an array/],
       [{ value, headers: [{ value }] }, /each key a string/],

@@ -1,27 +1,27 @@
 import {
   decodeGetServersResponse,
   decodeListTopicsResponse,
-  decodeProduceAllResponse,
   encodeGetServersRequest,
   encodeListTopicsRequest,
-  encodeProduceAllRequest,
   type ServerListings,
   type TopicPage,
 } from "../api/index.ts";
-import {
-  BatchBuilder,
-  DEFAULT_TOPIC,
-  ProglogError,
-  reading,
-  type ReclaimStatus,
-  type RecordInput,
-  type TopicInfo,
-} from "../base/index.ts";
-import { checkOffset, checkTarget, inBytes } from "./arguments.ts";
+import { ALL_PARTITIONS, reading, type ReclaimStatus, type TopicInfo } from "../base/index.ts";
+import { checkTarget, ownTopic } from "./arguments.ts";
+import { Calls } from "./calls.ts";
 import type { CallOptions } from "./connection/connection.ts";
-import { notSent } from "./not-sent.ts";
 import type { ConnectOptions } from "./options.ts";
-import { Calls, isNotAppended, Topic } from "./topic.ts";
+import { type AppendResult, produceAll, type TopicAppend } from "./produce/produce-all.ts";
+import { Topic } from "./topic.ts";
+import {
+  changeTopic,
+  type ChangeTopicOptions,
+  createTopic,
+  type CreateTopicOptions,
+  deleteTopic,
+  describeTopic,
+} from "./topics/administration.ts";
+import { WholeTopic } from "./topics/whole-topic.ts";
 import { warnOfUnknown } from "./warnings.ts";
 
 const CALL_OPTIONS: Readonly<Record<keyof CallOptions, true>> = { signal: true };
@@ -29,10 +29,18 @@ const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: t
 const TOPICS_OPTIONS: Readonly<Record<keyof TopicsOptions, true>> = { prefix: true, signal: true };
 
 export interface TopicOptions {
-  /** Default: 0. */
+  /** Default: 0, with a warning if the topic has more. */
   readonly partition?: number | undefined;
   /** Appends create the topic if it does not exist, with one partition. */
   readonly create?: boolean | undefined;
+}
+
+export interface WholeTopicOptions extends Omit<TopicOptions, "partition"> {
+  readonly partition: typeof ALL_PARTITIONS;
+}
+
+interface AnyTopicOptions extends Omit<TopicOptions, "partition"> {
+  readonly partition?: number | typeof ALL_PARTITIONS | undefined;
 }
 
 export interface TopicsOptions extends CallOptions {
@@ -40,40 +48,68 @@ export interface TopicsOptions extends CallOptions {
   readonly prefix?: string | undefined;
 }
 
-/** Records for one partition, in an append to several. */
-export interface TopicAppend {
-  readonly topic: string;
-  /** Default: 0. */
-  readonly partition?: number | undefined;
-  readonly records: readonly RecordInput<string | Uint8Array>[];
-  /** The first record must get this offset; otherwise nothing is appended anywhere. */
-  readonly expectedOffset?: number | undefined;
-  /** Create the topic if it does not exist, with one partition. */
-  readonly create?: boolean | undefined;
-}
-
 /**
  * A connection to the servers of a log. Its own methods for records are those of the topic `default`,
- * or of the one that `connect` got as `log`.
+ * or of the one that `connect` got as `topic`.
  */
 export class Client extends Topic implements AsyncDisposable {
   readonly #calls: Calls;
 
   /** @private Use `connect`. */
   constructor(address: string, options: ConnectOptions) {
+    const log = ownTopic(options);
     const calls = new Calls(address, options);
-    super(calls, { log: options.log ?? "" });
+    super(calls, { log });
     this.#calls = calls;
   }
 
+  /** All partitions of a topic. The key of a record chooses its partition, as in Kafka. */
+  topic(name: string, options: WholeTopicOptions): WholeTopic;
   /**
-   * A topic, with the methods of the client for its records. Nothing is sent, and there is nothing to
+   * One partition of a topic, with the methods of the client for its records. Nothing is sent, and there is nothing to
    * close. Throws `INVALID_ARGUMENT` for an invalid name.
    */
-  topic(name: string, options: TopicOptions = {}): Topic {
+  topic(name: string, options?: TopicOptions): Topic;
+  /** One partition or all of them, as decided at run time. */
+  topic(name: string, options: AnyTopicOptions): Topic | WholeTopic;
+  topic(name: string, options: AnyTopicOptions = {}): Topic | WholeTopic {
     warnOfUnknown("topic()", options, TOPIC_OPTIONS);
     const { partition, create } = options;
+    if (partition === ALL_PARTITIONS) {
+      return new WholeTopic(this.#calls, checkTarget({ log: name, partition: 0, create }));
+    }
     return new Topic(this.#calls, checkTarget({ log: name, partition, create }));
+  }
+
+  /**
+   * Creates a topic. Rejects with `TOPIC_EXISTS`, unless `ifMissing` is set: `created` is then false,
+   * and the topic stays as it is. Needs the permission `administer` for the topic.
+   */
+  createTopic(
+    name: string,
+    options: CreateTopicOptions = {},
+  ): Promise<{ readonly created: boolean }> {
+    return reading(() => createTopic(this.#calls, name, options));
+  }
+
+  /** Adds partitions or changes settings. With more partitions, keys move and lose their order. */
+  changeTopic(name: string, options: ChangeTopicOptions): Promise<void> {
+    return reading(() => changeTopic(this.#calls, name, options));
+  }
+
+  /** Deletes a topic with its records. Rejects with `UNKNOWN_LOG` if it does not exist. */
+  deleteTopic(name: string, options: CallOptions = {}): Promise<void> {
+    warnOfUnknown("deleteTopic()", options, CALL_OPTIONS);
+    return reading(() => deleteTopic(this.#calls, name, options));
+  }
+
+  /**
+   * A topic as `topics` lists it, so not `default`. Settings and offsets are those of one server, which
+   * may be behind. Rejects with `UNKNOWN_LOG`.
+   */
+  describeTopic(name: string, options: CallOptions = {}): Promise<TopicInfo> {
+    warnOfUnknown("describeTopic()", options, CALL_OPTIONS);
+    return reading(() => describeTopic(this.#calls, name, options));
   }
 
   /** All topics that this client may use, except `default`, in the order of their names. */
@@ -114,21 +150,9 @@ export class Client extends Topic implements AsyncDisposable {
   async produceAll(
     appends: readonly TopicAppend[],
     options: CallOptions = {},
-  ): Promise<readonly { readonly offset: number }[]> {
+  ): Promise<readonly AppendResult[]> {
     warnOfUnknown("produceAll()", options, CALL_OPTIONS);
-    const request = encodeProduceAllRequest(appends.map(batchOf));
-    const { signal } = options;
-    const { connection, appends: turns } = this.#calls;
-    const answers = await this.#calls.attempts(
-      { signal, isRepeatable: isNotAppended, turns },
-      (timeoutMs) =>
-        connection.unary("ProduceAll", request, decodeProduceAllResponse, { signal, timeoutMs }),
-    );
-    return answers.map((answer, at) => {
-      const { topic, partition } = appends[at] as TopicAppend;
-      this.#calls.acknowledged({ log: topic, partition }, answer);
-      return { offset: answer.baseOffset };
-    });
+    return produceAll(this.#calls, appends, options);
   }
 
   /** Lists the servers of the cluster, and which of them is the leader. */
@@ -141,36 +165,16 @@ export class Client extends Topic implements AsyncDisposable {
   }
 
   /** Closes the connections. Calls that are still running fail with `CLOSED`. */
-  close(): Promise<void> {
-    this.#calls.connection.close();
-    return Promise.resolve();
+  async close(): Promise<void> {
+    const { connection, counts, unnamed } = this.#calls;
+    connection.endCalls();
+    counts.close();
+    const lookup = unnamed.close();
+    if (lookup !== undefined) await lookup;
+    connection.close();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
   }
-}
-
-function batchOf({ topic, partition, create, records, expectedOffset }: TopicAppend) {
-  try {
-    const target = checkTarget({ log: topic, partition, create });
-    if (topic === DEFAULT_TOPIC) {
-      throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
-    }
-    if (expectedOffset !== undefined) checkOffset(expectedOffset, "expectedOffset");
-    if (records.length === 0) throw invalid(`there are no records for the topic "${topic}"`);
-    const builder = new BatchBuilder();
-    const nowMs = Date.now();
-    for (const record of records) {
-      if (builder.add(inBytes(record), nowMs)) continue;
-      throw new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one append");
-    }
-    return { ...target, batch: builder.finish(), expectedOffset };
-  } catch (error) {
-    throw notSent(error);
-  }
-}
-
-function invalid(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message);
 }

@@ -1,6 +1,7 @@
 import { CONTROL_METHODS } from "../api/index.ts";
 import type { ControlMethodName, ControlRequest, ControlResponse } from "../api/index.ts";
 import { ProglogError, reading, unknownOptions } from "../base/index.ts";
+import { ownTopic } from "./arguments.ts";
 import { Connection } from "./connection/connection.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import * as limits from "./limits.ts";
@@ -19,16 +20,27 @@ export class ClusterClient implements AsyncDisposable {
 
   /** Connects at the first call. The address may be that of any server of the cluster. */
   constructor(address: string, options: ConnectOptions = {}) {
+    this.#log = ownTopic(options);
     this.#connection = new Connection(address, options);
-    this.#log = options.log ?? "";
     this.#timeoutMs = options.timeoutMs ?? limits.callTimeoutMs;
   }
 
+  /** Without `partitions`, a new topic gets one, and an existing one keeps its number. */
+  ask(
+    name: "CreateTopic" | "SetTopic",
+    request: Partial<ControlRequest<"SetTopic">> & { readonly name: string },
+    options?: CallOptions,
+  ): Promise<ControlResponse<"SetTopic">>;
   /**
-   * `log` in the request names the topic of retention and records; default: the option `log`, else
+   * `log` in the request names the topic of retention and records; default: the option `topic`, else
    * `default`. Throws `INVALID_ARGUMENT` if `EraseRecords` has an unknown field, because it could mean
    * another topic.
    */
+  ask<Name extends ControlMethodName>(
+    name: Name,
+    request: ControlRequest<Name>,
+    options?: CallOptions,
+  ): Promise<ControlResponse<Name>>;
   ask<Name extends ControlMethodName>(
     name: Name,
     request: ControlRequest<Name>,

@@ -8,6 +8,7 @@ const OPTIONS: Readonly<Record<keyof ConnectOptions, true>> = {
   timeoutMs: true,
   tls: true,
   credentials: true,
+  topic: true,
   log: true,
   retry: true,
 };

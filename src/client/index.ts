@@ -1,9 +1,10 @@
 /**
  * # client: the log from a program
  *
- * `connect` returns a `Client`. It appends and reads single records, reads the log as an async
- * iterable, and opens a `Producer`, which packs records into batches and keeps several in flight.
- * The client uses gRPC (`proto/log/v1/log.proto`) and returns plain objects and bytes.
+ * `connect` returns a `Client`, which creates, changes and lists topics. `client.topic` selects one
+ * partition (`Topic`) or all of them (`WholeTopic`); the client itself is the `Topic` of `default`. Both
+ * append single records, read as an async iterable, and open a `Producer`, which packs records into
+ * batches and keeps several in flight. The client uses gRPC and returns plain objects and bytes.
  *
  * ```ts
  * import { connect } from "proglog";
@@ -25,14 +26,15 @@
  *
  * - An acknowledged record is durable.
  * - An append is retried only if the retry cannot append the record twice.
- * - Records are returned in the order of the log, each once, also after broken connections.
+ * - Records are returned in the order of their partition, each once, also after broken connections.
+ * - A key has the same partition as with Kafka's Java client.
  * - Every buffer is bounded (`limits.ts`), and nothing stays open after `close`.
  *
  * The address is that of one server or of several, `host:port,host:port`. The client finds the
  * other servers of the cluster. It sends appends to the leader and reads to the followers, and
  * follows changes of the cluster. A plain gRPC channel can do the same with `proglog://host:port`.
  *
- * Not supported by design: consumer groups, transactions, and compression by the producer.
+ * It has no consumer groups and no transactions.
  */
 export type {
   ClusterMember,
@@ -54,13 +56,28 @@ export { type ErrorCode, type ErrorDetails, ProglogError } from "../base/index.t
 export type {
   ClosableStream,
   PartitionInfo,
+  ProducerRecord,
   RecordHeader,
   RecordInput,
   ReclaimStatus,
   TopicInfo,
   TopicSettings,
 } from "../base/index.ts";
-export { Client, type TopicAppend, type TopicOptions, type TopicsOptions } from "./client.ts";
+export { Client, type TopicOptions, type TopicsOptions, type WholeTopicOptions } from "./client.ts";
+export type { Compression } from "./produce/compressor.ts";
+export type { AppendResult, TopicAppend } from "./produce/produce-all.ts";
+export type {
+  ChangeTopicOptions,
+  CreateTopicOptions,
+  TopicRetention,
+} from "./topics/administration.ts";
+export {
+  type PartitionOffsets,
+  type TopicProduceAnswer,
+  WholeTopic,
+} from "./topics/whole-topic.ts";
+export type { TopicStream } from "./consume/topic-stream.ts";
+export type { TypedTopic, TypedTopicStream } from "./typed/typed-topic.ts";
 export { bytes, type Codec, json, type JsonValue, text } from "./typed/codec.ts";
 export { ClusterClient } from "./cluster.ts";
 export { connect } from "./connect.ts";
@@ -74,8 +91,9 @@ export type {
   ProduceOptions,
   ReadOptions,
   RecordsOptions,
+  TopicRecordsOptions,
 } from "./options.ts";
-export { type Ack, Sent } from "./produce/pending-batch.ts";
+export { type Ack, Sent, type TopicAck } from "./produce/pending-batch.ts";
 export { Producer, type ProducerOptions, type SendOptions } from "./produce/producer.ts";
 export type { LogRecord, ReadRecord } from "./consume/read-record.ts";
 export { RecordStream } from "./consume/record-stream.ts";

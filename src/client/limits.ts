@@ -85,3 +85,33 @@ export const tlsHangUpsMin = 2;
 
 /** Unanswered batches of a client's producer that writes to many topics. */
 export const producerBatchesSentMax = 512;
+/** Records that a producer of a whole topic accepts before it knows the number of partitions. */
+export const producerUnplacedRecordsMax = 10_000;
+/** Batches that a producer compresses at once. Node's thread pool has four threads for all work. */
+export const producerCompressionsMax = 2;
+
+/** The age at which a client asks again for the number of partitions of a topic. */
+export const partitionCountMs = 30_000;
+/** A reader waits so long for the number that the leader confirms, then uses that of any server. */
+export const partitionCountTimeoutMs = 2_000;
+/** Partitions of a whole topic that are read at once. With more, a follower polls for new records. */
+export const topicStreamsMax = 32;
+/** The data that those streams request together. Each may exceed its share by one batch. */
+export const topicStreamsBytesMax: number = 32 * MiB;
+/** The pause between such polls: ten times the duration of the last one, within these bounds. */
+export const topicPollMsMin = 50;
+export const topicPollMsMax = 1_000;
+export const topicPollPausePerDuration = 10;
+
+/** A topic that is used without a partition is looked up again after this time. */
+export const unnamedTopicMs = 60_000;
+/** Lookups of such topics without a pause, and the pause between further ones. */
+export const unnamedLookupsBurstMax = 16;
+export const unnamedLookupPauseMs = 1_000;
+/** Topics that one lookup lists for each topic that it needs: others can lie between them. */
+export const unnamedListedPerTopic = 4;
+/** Failed lookups in a row, after which the client gives up until `unnamedTopicMs` has passed. */
+export const unnamedLookupAttemptsMax = 5;
+/** The time limit of a lookup, and the time that `close` waits for one. */
+export const unnamedLookupTimeoutMs = 2_000;
+export const unnamedCloseMs = 250;

@@ -17,7 +17,9 @@ export interface ConnectOptions {
   readonly tls?: ClientTls | undefined;
   /** Channel credentials made with `@grpc/grpc-js`, instead of `tls`. */
   readonly credentials?: ChannelCredentials | undefined;
-  /** The log's name. Default: the servers' default log. */
+  /** The topic of the client's own methods, which use its partition 0. Default: `default`. */
+  readonly topic?: string | undefined;
+  /** Another name for `topic`. */
   readonly log?: string | undefined;
   /** Default: 7 attempts, 50 ms to 2 s apart. Reading with `follow` has 60 attempts. */
   readonly retry?: RetryPolicy | undefined;
@@ -72,4 +74,12 @@ export interface RecordsOptions extends ReadOptions {
    * instead, the loop throws.
    */
   readonly closeSignal?: AbortSignal | undefined;
+}
+
+export interface TopicRecordsOptions extends Omit<RecordsOptions, "from" | "minOffset"> {
+  /**
+   * Default: `start`. A list has one offset for each partition, like `position` of a stream. Partitions
+   * beyond the list are read from their start.
+   */
+  readonly from?: Exclude<Position, number> | readonly number[] | undefined;
 }

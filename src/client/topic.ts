@@ -1,54 +1,35 @@
 import { context, ROOT_CONTEXT } from "@opentelemetry/api";
 import {
-  type BatchAnswer,
-  decodeConsumeResponse,
-  decodeGetOffsetsResponse,
-  decodeLinearizableOffsets,
   decodeProduceAllResponse,
   decodeProduceResponse,
-  encodeConsumeRequest,
-  encodeGetOffsetsRequest,
   encodeProduceAllRequest,
   encodeProduceRequest,
-  type LogMethodName,
   type Offsets,
-  partitionKey,
   type RequestedTarget,
-  type RequestedTopic,
-  type TopicOffsets,
 } from "../api/index.ts";
 import {
   closable,
   type ClosableStream,
   DEFAULT_TOPIC,
-  endByError,
-  offsetOutOfRange,
-  ProglogError,
-  readable,
+  type ProducerRecord,
   readError,
-  reading,
-  type RecordInput,
-  Semaphore,
 } from "../base/index.ts";
-import { checkSignal, onAbort } from "./abort.ts";
-import { checkAppend, checkOffset, checkRecords } from "./arguments.ts";
-import { withinLimit } from "./call-limit.ts";
-import { type CallOptions, Connection, decodeAnswer } from "./connection/connection.ts";
-import { readBatches, type ReadRange } from "./consume/read-batches.ts";
+import { onAbort } from "./abort.ts";
+import { checkAppend } from "./arguments.ts";
+import { type Calls, isNotAppended } from "./calls.ts";
+import { type CallOptions, decodeAnswer } from "./connection/connection.ts";
+import { PartitionReader } from "./consume/partition-reader.ts";
+import type { BatchSource } from "./consume/read-batches.ts";
 import type { ReadRecord } from "./consume/read-record.ts";
-import { type BatchSource, RecordStream } from "./consume/record-stream.ts";
-import * as limits from "./limits.ts";
+import { type MessageSource, RecordStream } from "./consume/record-stream.ts";
 import type {
-  ConnectOptions,
   OffsetsOptions,
   ProduceAnswer,
   ProduceOptions,
   ReadOptions,
   RecordsOptions,
 } from "./options.ts";
-import { ProduceGroups } from "./produce/produce-groups.ts";
 import { Producer, type ProducerOptions } from "./produce/producer.ts";
-import { DEFAULT_RETRY, FOLLOW_RETRY, RetryBudget, retrying, type RetryPolicy } from "./retry.ts";
 import { type Codec, json, type JsonValue } from "./typed/codec.ts";
 import { TypedLog } from "./typed/typed-log.ts";
 import { warnOfUnknown } from "./warnings.ts";
@@ -69,116 +50,11 @@ const RECORDS_OPTIONS: Readonly<Record<keyof RecordsOptions, true>> = {
   closeSignal: true,
   ...READ_OPTIONS,
 };
-const OFFSETS_OPTIONS: Readonly<Record<keyof OffsetsOptions, true>> = {
+export const OFFSETS_OPTIONS: Readonly<Record<keyof OffsetsOptions, true>> = {
   timestampMs: true,
   consistency: true,
   signal: true,
 };
-
-interface AttemptOptions extends CallOptions {
-  readonly isRepeatable: (error: ProglogError) => boolean;
-  /** Limits how many calls run at once. */
-  readonly turns: Semaphore;
-}
-
-/** What all topics of a client share. */
-export class Calls {
-  readonly connection: Connection;
-  readonly timeoutMs: number;
-  readonly retry: RetryPolicy;
-  readonly followRetry: RetryPolicy;
-  readonly groups: ProduceGroups;
-  /** Separate limits, so that unanswered appends do not delay reads. */
-  readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
-  readonly reads: Semaphore = new Semaphore(limits.clientCallsMax);
-  readonly #budget = new RetryBudget();
-  /** The ends of the partitions that this client has written to. */
-  readonly #ownEnds = new Map<string, OwnEnd>();
-
-  constructor(address: string, options: ConnectOptions) {
-    checkTimeout(options.timeoutMs);
-    this.connection = new Connection(address, options);
-    this.groups = new ProduceGroups(this.connection);
-    this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, limits.timerMsMax);
-    this.retry = options.retry ?? DEFAULT_RETRY;
-    this.followRetry = options.retry ?? FOLLOW_RETRY;
-  }
-
-  /** A call that only reads. */
-  read<T>(
-    name: LogMethodName,
-    request: Buffer,
-    decode: (bytes: Uint8Array) => T,
-    { signal }: CallOptions,
-  ): Promise<T> {
-    return this.attempts({ signal, isRepeatable: isRetryable, turns: this.reads }, (timeoutMs) =>
-      this.connection.unary(name, request, decode, { signal, timeoutMs }),
-    );
-  }
-
-  attempts<T>(
-    { signal, isRepeatable, turns }: AttemptOptions,
-    call: (timeoutMs: number) => Promise<T>,
-  ): Promise<T> {
-    checkSignal(signal);
-    const deadlineMs = performance.now() + this.timeoutMs;
-    const [policy, budget] = [this.retry, this.#budget];
-    // A call that may be repeated has a shorter time limit for each attempt, so that an
-    // unresponsive server does not use up the whole time.
-    const attemptMsMax = isRepeatable === isRetryable ? limits.attemptTimeoutMs : Infinity;
-    const attempt = (): Promise<T> => {
-      const timeoutMs = Math.min(deadlineMs - performance.now(), attemptMsMax);
-      if (timeoutMs <= 0) throw timedOutInQueue();
-      return call(timeoutMs);
-    };
-    return retrying({ policy, budget, isRepeatable, deadlineMs, signal }, () =>
-      withinLimit(turns, signal, attempt),
-    );
-  }
-
-  acknowledged(
-    target: RequestedTopic,
-    {
-      baseOffset,
-      recordCount,
-      topicEpoch,
-    }: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
-  ): void {
-    const key = partitionKey(target);
-    const known = this.ownEnd(target);
-    const end = laterEnd(known, { next: baseOffset + recordCount, topicEpoch });
-    // The oldest are forgotten first. The last used ones matter for reading what was just written.
-    this.#ownEnds.delete(key);
-    this.#ownEnds.set(key, end);
-    if (this.#ownEnds.size <= limits.clientPartitionsMax) return;
-    for (const [oldest] of this.#ownEnds) {
-      this.#ownEnds.delete(oldest);
-      return;
-    }
-  }
-
-  ownEnd(target: RequestedTopic): OwnEnd {
-    return this.#ownEnds.get(partitionKey(target)) ?? NOTHING_WRITTEN;
-  }
-}
-
-/** How far a client has written to a partition. */
-interface OwnEnd {
-  /** One past the highest acknowledged offset; 0: none. */
-  readonly next: number;
-  /** A topic that was created again has a higher epoch, and its offsets begin at 0. */
-  readonly topicEpoch?: number | undefined;
-}
-
-const NOTHING_WRITTEN: OwnEnd = { next: 0 };
-
-/** Answers can arrive in another order than that of their records. */
-function laterEnd(a: OwnEnd, b: OwnEnd): OwnEnd {
-  const { topicEpoch: epochOfA = 0 } = a;
-  const { topicEpoch: epochOfB = 0 } = b;
-  if (epochOfA === epochOfB) return a.next > b.next ? a : b;
-  return epochOfA > epochOfB ? a : b;
-}
 
 /**
  * One partition of a topic, over gRPC. Every failure is a `ProglogError` with a `code` and
@@ -207,13 +83,11 @@ export class Topic {
    * When it is false, the record may have been appended; use a `producer` if you need safe retries.
    * A server of version 0.1.0 stores a null value as an empty one.
    */
-  async produce(
-    input: RecordInput<string | Uint8Array>,
-    options: ProduceOptions = {},
-  ): Promise<ProduceAnswer> {
+  async produce(input: ProducerRecord, options: ProduceOptions = {}): Promise<ProduceAnswer> {
     warnOfUnknown("produce()", options, PRODUCE_OPTIONS);
     const { expectedOffset } = options;
     const record = checkAppend(input, expectedOffset);
+    this.#calls.unnamed.used(this.#target);
     const stamp = undefined;
     const request = encodeProduceRequest({ ...this.#target, record, expectedOffset, stamp });
     const { signal } = options;
@@ -269,13 +143,7 @@ export class Topic {
    */
   read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
     warnOfUnknown("read()", options, READ_OPTIONS);
-    return reading(async () => {
-      checkOffset(offset);
-      if (options.minOffset !== undefined) checkOffset(options.minOffset, "minOffset");
-      const range = this.#range(options, offset, offset + 1, undefined);
-      const request = encodeConsumeRequest({ ...range, offset, maxRecords: 0, maxBytes: 0 });
-      return readable(await this.#calls.read("Consume", request, decodeConsumeResponse, options));
-    });
+    return this.#reader().read(offset, options);
   }
 
   /**
@@ -285,11 +153,7 @@ export class Topic {
    */
   records(options: RecordsOptions = {}): RecordStream {
     warnOfUnknown("records()", options, RECORDS_OPTIONS);
-    const source = {
-      resolve: (signal: AbortSignal) => this.#resolve({ ...options, signal }),
-      read: (range: ReadRange) => this.#read(range),
-    };
-    return new RecordStream(source, options);
+    return new RecordStream((signal) => this.#messages(options, signal), options);
   }
 
   /**
@@ -305,16 +169,7 @@ export class Topic {
 
   /** Opens a producer, which packs records into batches. Close it before the client. */
   producer(options: ProducerOptions = {}): Producer {
-    const { connection, timeoutMs, retry } = this.#calls;
-    const context = {
-      connection,
-      timeoutMs,
-      retry,
-      target: this.#target,
-      answered: (answer: BatchAnswer, target: RequestedTopic) =>
-        this.#calls.acknowledged(target, answer),
-    };
-    return new Producer(context, options);
+    return new Producer(this.#calls, this.#target, options);
   }
 
   /** The log with JSON values, without validation. */
@@ -340,24 +195,7 @@ export class Topic {
    */
   async offsets(options: OffsetsOptions = {}): Promise<Offsets> {
     warnOfUnknown("offsets()", options, OFFSETS_OPTIONS);
-    const { lowest, next: nextHere, atTimestamp } = await this.#offsetsOfOneServer(options);
-    const known = { lowest, next: nextHere, atTimestamp };
-    if (options.consistency !== "linearizable") return known;
-    const next = Math.max(known.next, await this.#linearizableEnd(options));
-    // The server cannot tell the time of records that it does not have: the first of them is the
-    // answer.
-    const isAsked = options.timestampMs !== undefined && next > known.next;
-    return { ...known, next, atTimestamp: known.atTimestamp ?? (isAsked ? known.next : undefined) };
-  }
-
-  /** The offsets of one server's copy. */
-  #offsetsOfOneServer(options: OffsetsOptions): Promise<TopicOffsets> {
-    const { topicEpoch: topicEpochMin } = this.#ownEnd;
-    const { timestampMs } = options;
-    const request = encodeGetOffsetsRequest({ ...this.#target, topicEpochMin, timestampMs });
-    return reading(() =>
-      this.#calls.read("GetOffsets", request, decodeGetOffsetsResponse, options),
-    );
+    return this.#reader().offsets(options);
   }
 
   /** Ends at the end of the range, on `stop`, or on one of the caller's signals. */
@@ -365,7 +203,8 @@ export class Topic {
     const forget = onAbort(options.signal, (error) => stop.abort(error));
     const forgetClose = onAbort(options.closeSignal, () => stop.abort());
     try {
-      yield* this.#read(await this.#resolve({ ...options, signal: stop.signal }));
+      const reader = this.#reader();
+      yield* reader.batches(await reader.resolve({ ...options, signal: stop.signal }));
     } catch (error) {
       const isReturned = stop.signal.aborted && options.signal?.aborted !== true;
       if (!isReturned) throw readError(error);
@@ -375,106 +214,16 @@ export class Topic {
     }
   }
 
-  #read(range: ReadRange): BatchSource {
-    const { connection, timeoutMs, followRetry, retry } = this.#calls;
-    return readBatches(connection, range, range.follow ? followRetry : retry, timeoutMs);
+  async *#messages(options: RecordsOptions, signal: AbortSignal): MessageSource {
+    const reader = this.#reader();
+    const range = await reader.resolve({ ...options, signal });
+    const { topic, partition } = reader;
+    const progress = { topic, partition, position: range.from, end: range.end };
+    for await (const batches of reader.batches(range)) yield { progress, batches };
   }
 
-  /** Converts a position to offsets. Calls the server only if necessary. */
-  async #resolve(options: RecordsOptions): Promise<ReadRange> {
-    checkRecords(options);
-    const { from = "start", follow = false, limit = Infinity } = options;
-    if (typeof from === "number" && follow)
-      return this.#range(options, from, from + limit, undefined);
-    const timestampMs = from instanceof Date ? from.getTime() : undefined;
-    const { lowest, next, atTimestamp, topicEpoch } = await this.#offsetsOfOneServer({
-      ...options,
-      timestampMs,
-    });
-    // The server may not have the records yet that another server acknowledged to this client.
-    const own = this.#ownEnd;
-    const ownNext = own.topicEpoch === topicEpoch ? own.next : 0;
-    let logEnd = Math.max(next, ownNext, (options.minOffset ?? -1) + 1);
-    // Records acknowledged to other clients matter only in these two cases, which need a
-    // linearizable read.
-    const isShort = typeof from === "number" && from > logEnd;
-    if (isShort || options.consistency === "linearizable") {
-      logEnd = Math.max(logEnd, await this.#linearizableEnd(options));
-    }
-    let start: number;
-    if (typeof from === "number") start = from;
-    else if (from === "start") start = lowest;
-    else if (from === "end") start = logEnd;
-    // If the server has no record since then, the first record that it lacks may be the one.
-    else start = atTimestamp ?? next;
-    if (start > logEnd || start < lowest) {
-      throw offsetOutOfRange(start, { lowestOffset: lowest, highWatermark: logEnd });
-    }
-    const end = Math.min(start + limit, follow ? Infinity : logEnd);
-    return this.#range(options, start, end, topicEpoch);
+  #reader(): PartitionReader {
+    this.#calls.unnamed.used(this.#target);
+    return new PartitionReader(this.#calls, this.#target);
   }
-
-  /** One past the last record that was acknowledged to any client before this call. */
-  async #linearizableEnd({ signal }: CallOptions): Promise<number> {
-    const request = encodeGetOffsetsRequest({
-      ...this.#target,
-      timestampMs: undefined,
-      linearizable: true,
-    });
-    const offsets = await reading(() =>
-      this.#calls.read("GetOffsets", request, decodeLinearizableOffsets, { signal }),
-    );
-    return offsets?.next ?? (await this.#endByError(signal));
-  }
-
-  /** The same for a server of version 0.1.0, which has no linearizable `GetOffsets`. */
-  #endByError(signal: AbortSignal | undefined): Promise<number> {
-    return endByError((offset) => this.read(offset, { signal }));
-  }
-
-  get #ownEnd(): OwnEnd {
-    return this.#calls.ownEnd(this.#target);
-  }
-
-  #range(
-    options: RecordsOptions,
-    from: number,
-    end: number,
-    topicEpoch: number | undefined,
-  ): ReadRange {
-    const { minOffset } = options;
-    const own = minOffset === undefined && this.#ownEnd.next > 0 ? this.#ownEnd : undefined;
-    return {
-      topicEpoch,
-      topicEpochMin: own?.topicEpoch,
-      from,
-      end,
-      follow: options.follow ?? false,
-      log: this.#target.log,
-      partition: this.#target.partition,
-      linearizable: options.consistency === "linearizable",
-      minOffset: own === undefined ? minOffset : own.next - 1,
-      signal: options.signal,
-    };
-  }
-}
-
-function checkTimeout(timeoutMs: number | undefined): void {
-  if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
-  const message = `timeoutMs must be a number of milliseconds from 0 on, not ${String(timeoutMs)}`;
-  throw new ProglogError("INVALID_ARGUMENT", message);
-}
-
-function timedOutInQueue(): ProglogError {
-  const message = "the time limit passed while earlier calls of this client were running";
-  return new ProglogError("DEADLINE_EXCEEDED", message, { notAppended: true });
-}
-
-function isRetryable(error: ProglogError): boolean {
-  return error.retryable;
-}
-
-/** Whether an append may be repeated: it certainly appended nothing. */
-export function isNotAppended(error: ProglogError): boolean {
-  return error.retryable && error.notAppended;
 }

@@ -1,25 +1,27 @@
-import { unknownOptions } from "../base/index.ts";
+import { Warnings } from "../base/index.ts";
 
-const warnings = new Set<string>();
-
-/** Emits a process warning (`ProglogWarning`), once for each text. */
-export function warnOnce(text: string): void {
-  if (warnings.has(text)) return;
-  warnings.add(text);
-  process.emitWarning(text, "ProglogWarning");
+/** Process warnings of the type `ProglogWarning`. */
+export function processWarnings(): Warnings {
+  return new Warnings((text) => process.emitWarning(text, "ProglogWarning"));
 }
 
-/**
- * Warns of unknown options. They are not an error: version 0.1.0 ignored them, and existing
- * programs must keep working.
- */
+const warnings = processWarnings();
+/** Apart from the others, so that records with ever new fields do not use up their limit. */
+const fieldWarnings = processWarnings();
+
+/** Emits a process warning, once for each text. */
+export function warnOnce(text: string): void {
+  warnings.once(text);
+}
+
 export function warnOfUnknown(
   call: string,
   options: object,
   known: Readonly<Record<string, true>>,
 ): void {
-  // A fast path for valid options, because this runs for each append.
-  if (Object.keys(options).every((name) => Object.hasOwn(known, name))) return;
-  const problem = unknownOptions(call, options, known);
-  if (problem !== undefined) warnOnce(`${problem}. The option is ignored.`);
+  warnings.ofOptions(call, options, known);
+}
+
+export function warnOfIgnoredFields(record: unknown): void {
+  fieldWarnings.ofFields(record, "client.topic");
 }

@@ -16,7 +16,7 @@ const START_MARGIN_BYTES = 12;
 const END_MARGIN_BYTES = 5;
 const HASH_BITS = 16;
 
-/** Blocks the event loop, so it is only for tools. */
+/** Blocks the event loop, so servers do not use it. */
 export function encodeLz4(bytes: Uint8Array): Uint8Array {
   const parts: Uint8Array[] = [HEAD];
   for (let at = 0; at < bytes.length; at += BLOCK_BYTES) {

@@ -9,6 +9,7 @@
  */
 export { EmbeddedRecords } from "./records.ts";
 export type { BatchesOptions, DurableRecords } from "./records.ts";
+export type { EmbeddedRecord } from "./read-record.ts";
 export { durableRecords } from "./topics.ts";
 export type { CreateTopicOptions } from "./topics.ts";
 export { EmbeddedLog, openLog } from "./open-log.ts";

@@ -1,4 +1,5 @@
 import {
+  ALL_PARTITIONS,
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
   ENTRY_TYPE,
@@ -9,13 +10,14 @@ import {
   systemClock,
   unknownPartition,
 } from "../base/index.ts";
-import type { RecordInput } from "../base/index.ts";
+import type { ProducerRecord } from "../base/index.ts";
 import { Log, openDataDirectory, Partitions } from "../log/index.ts";
 import type { DataDirectory, LogOptions, SideState } from "../log/index.ts";
 import { EmbeddedRecords } from "./records.ts";
 import { EmbeddedRetention } from "./retention.ts";
 import { EmbeddedTopics } from "./topics.ts";
 import type { CreateTopicOptions } from "./topics.ts";
+import { warnings } from "./warnings.ts";
 import { EmbeddedWriter } from "./writer.ts";
 
 export interface OpenLogOptions extends Omit<
@@ -27,6 +29,23 @@ export interface OpenLogOptions extends Omit<
   /** Delete segments whose last record is older than this; 0 keeps everything. */
   readonly retentionMs?: number;
 }
+
+const OPTIONS: Readonly<Record<keyof OpenLogOptions, true>> = {
+  retentionBytes: true,
+  retentionMs: true,
+  segmentBytesMax: true,
+  fsync: true,
+  onFailure: true,
+  tailCacheBytesMax: true,
+  idleFenceMs: true,
+  freeBytesMin: true,
+  scrubBytesPerSecond: true,
+  reclaimBytesPerSecond: true,
+  disk: true,
+  clock: true,
+  random: true,
+  observer: true,
+};
 
 /**
  * Opens a log for this process, and creates it if the directory is empty.
@@ -46,6 +65,7 @@ export async function openLog(
   directory: string,
   options: OpenLogOptions = {},
 ): Promise<EmbeddedLog> {
+  warnings.ofOptions("openLog()", options, OPTIONS);
   const data = await openDataDirectory(directory, {
     ...(options.disk === undefined ? {} : { disk: options.disk }),
     ...(options.random === undefined ? {} : { random: options.random }),
@@ -160,9 +180,15 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
    * result throw `UNKNOWN_LOG`.
    */
   topic(name: string, options: { readonly partition?: number } = {}): EmbeddedRecords {
-    const { partition = 0 } = options;
-    if (name !== DEFAULT_TOPIC) return this.#topics.records({ topic: name, partition });
-    if (partition !== 0) throw unknownPartition({ topic: name, partition }, 1);
+    warnings.ofOptions("topic() of openLog", options, { partition: true });
+    const { partition } = options;
+    if ((partition as unknown) === ALL_PARTITIONS) {
+      const message = 'openLog has no partition "all": name each partition by its number';
+      throw new ProglogError("INVALID_ARGUMENT", message);
+    }
+    if (name !== DEFAULT_TOPIC) return this.#topics.records(name, partition);
+    if (partition !== undefined && partition !== 0)
+      throw unknownPartition({ topic: name, partition }, 1);
     return this;
   }
 
@@ -184,9 +210,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
     return this.#topics.delete(name);
   }
 
-  append(
-    records: readonly RecordInput<string | Uint8Array>[],
-  ): Promise<{ readonly baseOffset: number }> {
+  append(records: readonly ProducerRecord[]): Promise<{ readonly baseOffset: number }> {
     return this.#writer.append(records, (batch, appendedAt) => {
       const baseOffset = this.#log.nextOffset;
       stampBatch(batch, baseOffset, this.#log.hardState.term);

@@ -2,14 +2,17 @@ import { Readable } from "node:stream";
 import {
   assert,
   batchEndOffset,
+  DEFAULT_TARGET,
   isCompressed,
   offsetOutOfRange,
   ProglogError,
 } from "../base/index.ts";
-import type { DecodedRecord, RecordInput } from "../base/index.ts";
+import type { ProducerRecord, TopicPartition } from "../base/index.ts";
 import { cursorIn, openBatch } from "../compression/index.ts";
 import type { PartitionReads, ReadBatchesOptions } from "../log/index.ts";
 import * as limits from "./limits.ts";
+import { type EmbeddedRecord, plainRecord, sharedRecord } from "./read-record.ts";
+import { warnings } from "./warnings.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
 export interface BatchesOptions {
@@ -19,6 +22,15 @@ export interface BatchesOptions {
   readonly maxBytes?: number;
   readonly signal?: AbortSignal;
 }
+
+const BATCHES_OPTIONS: Readonly<Record<keyof BatchesOptions, true>> = {
+  from: true,
+  maxBytes: true,
+  signal: true,
+};
+
+/** The first records of a loop are plain objects, for strict comparisons in tests. */
+const PLAIN_RECORDS = 10_000;
 
 /** The durable records of a partition. */
 export interface DurableRecords extends PartitionReads {
@@ -30,9 +42,15 @@ export interface DurableRecords extends PartitionReads {
 export abstract class EmbeddedRecords {
   readonly #writer: EmbeddedWriter;
   readonly #find: () => DurableRecords;
+  readonly #of: TopicPartition;
 
   /** `find` returns the present records. It may throw `UNKNOWN_LOG`. */
-  constructor(writer: EmbeddedWriter, find: () => DurableRecords) {
+  constructor(
+    writer: EmbeddedWriter,
+    find: () => DurableRecords,
+    of: TopicPartition = DEFAULT_TARGET,
+  ) {
+    this.#of = of;
     this.#writer = writer;
     this.#find = find;
   }
@@ -52,9 +70,7 @@ export abstract class EmbeddedRecords {
    * appended. Throws `INVALID_ARGUMENT` (also for an empty array), `RECORD_TOO_LARGE`,
    * `BATCH_TOO_LARGE`, `RESOURCE_EXHAUSTED` (disk full) and `STORAGE_FAILED`.
    */
-  abstract append(
-    records: readonly RecordInput<string | Uint8Array>[],
-  ): Promise<{ readonly baseOffset: number }>;
+  abstract append(records: readonly ProducerRecord[]): Promise<{ readonly baseOffset: number }>;
 
   /** Hides the records below an offset, and deletes the segments that are completely below it. */
   abstract truncateFront(offset: number): Promise<void>;
@@ -70,7 +86,7 @@ export abstract class EmbeddedRecords {
   abstract erase(from: number, to?: number): Promise<void>;
 
   /** Returns the record at an offset. Throws `OFFSET_OUT_OF_RANGE` if it does not exist. */
-  async read(offset: number): Promise<DecodedRecord> {
+  async read(offset: number): Promise<EmbeddedRecord> {
     if (!Number.isSafeInteger(offset) || offset < 0) {
       throw new ProglogError(
         "INVALID_ARGUMENT",
@@ -84,12 +100,13 @@ export abstract class EmbeddedRecords {
     const cursor = batch && (await openBatch(batch));
     cursor?.skipTo(offset);
     // Batches that Kafka's tools have copied into a topic may have no record at some offsets.
-    if (cursor?.next() === true && cursor.offset === offset) return cursor.record();
+    if (cursor?.next() === true && cursor.offset === offset) return plainRecord(cursor, this.#of);
     throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
   }
 
   /** Returns RecordBatches from an offset or a time up to the current end. */
   async *batches(options: BatchesOptions = {}): AsyncGenerator<Uint8Array, void, undefined> {
+    warnings.ofOptions("reading with openLog", options, BATCHES_OPTIONS);
     const { maxBytes = limits.readChunkBytes, signal } = options;
     const found = this.#find();
     const limitOffset = found.highWatermark;
@@ -112,12 +129,14 @@ export abstract class EmbeddedRecords {
   }
 
   /** Returns records from an offset or a time up to the current end. */
-  async *records(options: BatchesOptions = {}): AsyncGenerator<DecodedRecord, void, undefined> {
+  async *records(options: BatchesOptions = {}): AsyncGenerator<EmbeddedRecord, void, undefined> {
+    let count = 0;
     const from = await this.#offsetOf(this.#find(), options.from);
     for await (const batch of this.batches({ ...options, from })) {
       const cursor = isCompressed(batch) ? await openBatch(batch) : cursorIn(batch, undefined);
       cursor.skipTo(from);
-      while (cursor.next()) yield cursor.record();
+      while (cursor.next())
+        yield (count++ < PLAIN_RECORDS ? plainRecord : sharedRecord)(cursor, this.#of);
     }
   }
 

@@ -12,7 +12,7 @@ import {
   TOPICS_LEVEL,
   unknownOptions,
 } from "../base/index.ts";
-import type { RecordInput, TopicPartition, TopicSettings } from "../base/index.ts";
+import type { ProducerRecord, TopicPartition, TopicSettings } from "../base/index.ts";
 import {
   checkErasure,
   encodeParts,
@@ -30,6 +30,7 @@ import type { Log, Partition, Removal, TopicChange } from "../log/index.ts";
 import { EmbeddedRecords } from "./records.ts";
 import type { DurableRecords } from "./records.ts";
 import type { EmbeddedRetention } from "./retention.ts";
+import { warnings } from "./warnings.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
 export interface CreateTopicOptions {
@@ -64,9 +65,29 @@ export class EmbeddedTopics {
     return isMissing ? NO_RECORDS : this.#partitions.find(of);
   }
 
-  records(of: TopicPartition): EmbeddedRecords {
-    checkTopicName(of.topic);
-    return new TopicRecords(this.#writer, this.#retention, this, of);
+  /** Without a partition: partition 0, with a warning at its use if the topic has more. */
+  records(topic: string, partition: number | undefined): EmbeddedRecords {
+    checkTopicName(topic);
+    const used = (): void => {
+      if (partition === undefined) this.#warnIfSeveral(topic);
+    };
+    return new TopicRecords(
+      this.#writer,
+      this.#retention,
+      this,
+      { topic, partition: partition ?? 0 },
+      used,
+    );
+  }
+
+  #warnIfSeveral(topic: string): void {
+    const count = this.#writer.log.committedTopics.table.named(topic)?.partitions.length ?? 1;
+    if (count === 1) return;
+    warnings.once(
+      `the topic "${topic}" has ${count} partitions, and this program uses only partition 0. ` +
+        `Name each partition by log.topic("${topic}", { partition }); with { partition: 0 } there is no warning.`,
+      `partitions of ${topic}`,
+    );
   }
 
   async create(name: string, options: CreateTopicOptions): Promise<void> {
@@ -208,23 +229,29 @@ class TopicRecords extends EmbeddedRecords {
   readonly #retention: EmbeddedRetention;
   readonly #topics: EmbeddedTopics;
   readonly #of: TopicPartition;
+  readonly #used: () => void;
 
   constructor(
     writer: EmbeddedWriter,
     retention: EmbeddedRetention,
     topics: EmbeddedTopics,
     of: TopicPartition,
+    used: () => void,
   ) {
-    super(writer, () => topics.durable(of));
+    const find = (): DurableRecords => {
+      used();
+      return topics.durable(of);
+    };
+    super(writer, find, of);
+    this.#used = used;
     this.#writer = writer;
     this.#retention = retention;
     this.#topics = topics;
     this.#of = of;
   }
 
-  append(
-    records: readonly RecordInput<string | Uint8Array>[],
-  ): Promise<{ readonly baseOffset: number }> {
+  append(records: readonly ProducerRecord[]): Promise<{ readonly baseOffset: number }> {
+    this.#used();
     return this.#writer.append(records, (batch, appendedAt) => {
       const {
         topic,
@@ -241,6 +268,7 @@ class TopicRecords extends EmbeddedRecords {
   }
 
   erase(from: number, to?: number): Promise<void> {
+    this.#used();
     return this.#topics.erase(this.#of, from, to);
   }
 

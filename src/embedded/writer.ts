@@ -1,7 +1,8 @@
 import { encodeBatch, encodeTexts, ProglogError } from "../base/index.ts";
-import type { Clock, EntryType, RecordInput } from "../base/index.ts";
+import type { Clock, EntryType, ProducerRecord } from "../base/index.ts";
 import { diskFull, nextAppendedAt } from "../log/index.ts";
 import type { Log } from "../log/index.ts";
+import { fieldWarnings } from "./warnings.ts";
 
 const utf8 = (text: string): Uint8Array => Buffer.from(text);
 
@@ -34,13 +35,16 @@ export class EmbeddedWriter {
 
   /** Passes the records as one batch to `place`, which puts them into an entry, and syncs it. */
   async append<T>(
-    records: readonly RecordInput<string | Uint8Array>[],
+    records: readonly ProducerRecord[],
     place: (batch: Uint8Array, nowMs: number) => T,
   ): Promise<T> {
     if (records.length === 0) {
       throw new ProglogError("INVALID_ARGUMENT", "an append needs at least one record");
     }
-    const encoded = records.map((record) => encodeTexts(record, utf8));
+    const encoded = records.map((record) => {
+      fieldWarnings.ofFields(record, "log.topic");
+      return encodeTexts(record, utf8);
+    });
     return this.write(() => {
       const nowMs = this.#nextTime();
       return place(encodeBatch(encoded, { nowMs }), nowMs);

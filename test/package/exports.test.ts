@@ -11,7 +11,7 @@ import { root } from "../support/root.ts";
 
 const NAMES: Readonly<Record<string, string>> = {
   ".": `Client ClusterClient Producer ProglogError RecordStream Sent Topic TypedLog TypedProducer
-    bytes connect json registerScheme text`,
+    WholeTopic bytes connect json registerScheme text`,
   "./log": `CommittedTopics DEFAULT_PARTITION ENTRY_HEADER_BYTES ENTRY_TYPE EmbeddedLog
     EmbeddedRecords FENCE_BYTES Log PART_HEAD_BYTES TopicTable checkErasure comparePartitions
     decodeLogStart decodeRemovals decodeSide decodeTopicChange durableRecords emptiedTopics

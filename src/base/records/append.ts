@@ -113,3 +113,13 @@ export interface RecordInput<Bytes = Uint8Array> {
   /** Milliseconds since 1970. If undefined or 0, the server's clock is used. */
   readonly timestampMs?: number | undefined;
 }
+
+/** A record as a program passes it. Strings are stored as UTF-8. */
+export interface ProducerRecord<Bytes = string | Uint8Array> extends Omit<
+  RecordInput<Bytes>,
+  "headers"
+> {
+  /** `{ kind: "a" }`, or a list of `{ key, value }`, in which a key may occur several times. */
+  readonly headers?:
+    readonly RecordHeader<Bytes>[] | Readonly<Record<string, Bytes | null | undefined>> | undefined;
+}

@@ -1,5 +1,5 @@
 import { ProglogError } from "../errors.ts";
-import type { RecordInput } from "./append.ts";
+import type { ProducerRecord, RecordInput } from "./append.ts";
 import { isBytes } from "./batch-write.ts";
 import type { RecordHeader } from "./batch.ts";
 
@@ -7,17 +7,19 @@ import type { RecordHeader } from "./batch.ts";
 type Utf8 = (text: string) => Uint8Array;
 
 /**
- * Encodes the record's strings as UTF-8. Returns the same object if there are none. Throws
+ * Encodes the record's strings as UTF-8, and its headers as a list. Returns the same object if nothing
+ * changes. Throws
  * `INVALID_ARGUMENT`.
  */
-export function encodeTexts(record: RecordInput<string | Uint8Array>, utf8: Utf8): RecordInput {
+export function encodeTexts(record: ProducerRecord, utf8: Utf8): RecordInput {
   checkShape(record);
-  const { value, key, headers, timestampMs } = record;
+  const { value, key, timestampMs } = record;
+  const headers = headerList(record.headers);
   const hasText =
     isText(value, "value") ||
     (key !== undefined && isText(key, "key")) ||
     headers?.some((header) => isText(header.value, "header"));
-  if (hasText !== true) return record as RecordInput;
+  if (hasText !== true && headers === record.headers) return record as RecordInput;
   return {
     value: toBytes(value, "value", utf8),
     key: key === undefined ? undefined : toBytes(key, "key", utf8),
@@ -65,11 +67,20 @@ function checkShape(record: unknown): void {
   if (typeof record !== "object" || record === null) {
     throw invalid(`a record must be an object like { value }, not ${wordFor(record)}`);
   }
-  const { headers } = record as { readonly headers?: unknown };
-  if (headers === undefined) return;
-  if (!Array.isArray(headers) || !headers.every(isHeader)) {
-    throw invalid("a record's headers must be an array of { key, value }, each key a string");
+}
+
+function headerList(headers: unknown): RecordInput<string | Uint8Array>["headers"] {
+  if (headers === undefined) return undefined;
+  if (Array.isArray(headers) && headers.every(isHeader)) return headers as RecordHeader[];
+  // A Map or the `Headers` of fetch would seem to be empty.
+  if (Object.prototype.toString.call(headers) !== "[object Object]") {
+    throw invalid(
+      'a record\'s headers must be an array of { key, value }, each key a string, or a plain object like { kind: "a" }',
+    );
   }
+  return Object.entries(headers as Record<string, Uint8Array | undefined>).flatMap(
+    ([key, value]) => (value === undefined ? [] : [{ key, value }]),
+  );
 }
 
 function isHeader(header: unknown): boolean {

@@ -1,6 +1,7 @@
 /** Methods that return the value of a record as text or JSON. */
 import { ProglogError } from "../errors.ts";
 import { readError } from "../read-error.ts";
+import type { TopicPartition } from "../topic.ts";
 import { getUtf8 } from "../utf8.ts";
 
 interface Data {
@@ -45,4 +46,18 @@ export function readable<R extends Data>(record: R): R & ValueReader {
   Object.defineProperty(record, "text", { value: readText, writable: true, configurable: true });
   Object.defineProperty(record, "json", { value: readJson, writable: true, configurable: true });
   return record as R & ValueReader;
+}
+
+/** Adds `topic` and `partition` to a record, non-enumerable like the methods of `readable`. */
+export function located<R extends object>(
+  record: R,
+  { topic, partition }: TopicPartition,
+): R & TopicPartition {
+  Object.defineProperty(record, "topic", { value: topic, writable: true, configurable: true });
+  Object.defineProperty(record, "partition", {
+    value: partition,
+    writable: true,
+    configurable: true,
+  });
+  return record as R & TopicPartition;
 }

@@ -52,6 +52,12 @@ export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+interface UnaryOptions extends CallOptions {
+  readonly timeoutMs: number;
+  /** The client's own call, which `endCalls` does not affect. */
+  readonly isBackground?: boolean;
+}
+
 /** Set at most one of them. Without either, the connection is plaintext. */
 export interface SecurityOptions {
   readonly tls?: ClientTls | undefined;
@@ -63,7 +69,9 @@ export class Connection {
   #grpc: GrpcClient;
   readonly #files: TlsFiles | undefined;
   readonly #cancels = new Set<() => void>();
+  readonly #backgroundCancels = new Set<() => void>();
   #closed = false;
+  #isChannelClosed = false;
 
   /**
    * Throws `INVALID_ARGUMENT` for an invalid address, and `CONFIGURATION` for TLS material that
@@ -98,10 +106,11 @@ export class Connection {
     name: LogMethodName | ControlMethodName,
     request: Buffer,
     decode: (bytes: Uint8Array) => T,
-    options: CallOptions & { readonly timeoutMs: number },
+    options: UnaryOptions,
   ): Promise<T> {
     return new Promise<T>((resolve, reject) => {
-      this.#assertOpen(options.signal);
+      const cancels = options.isBackground === true ? this.#backgroundCancels : this.#cancels;
+      if (options.isBackground !== true || this.#isChannelClosed) this.#assertOpen(options.signal);
       const { path, requestSerialize, responseDeserialize } = METHODS[name];
       const call = this.#grpc.makeUnaryRequest(
         path,
@@ -121,7 +130,7 @@ export class Connection {
           }
         },
       );
-      const release = this.#track(() => call.cancel(), options.signal);
+      const release = this.#track(() => call.cancel(), options.signal, cancels);
     });
   }
 
@@ -162,11 +171,18 @@ export class Connection {
     return { call, release: this.#trackStream(call) };
   }
 
-  /** Cancels all calls, which fail with `CLOSED`, and closes the connections. */
-  close(): void {
+  /** Cancels the running calls and rejects new ones, with `CLOSED`. Background calls continue. */
+  endCalls(): void {
     this.#closed = true;
     for (const cancel of this.#cancels) cancel();
     this.#cancels.clear();
+  }
+
+  /** Cancels all calls, which fail with `CLOSED`, and closes the connections. */
+  close(): void {
+    this.endCalls();
+    this.#isChannelClosed = true;
+    for (const cancel of this.#backgroundCancels) cancel();
     this.#files?.close();
     this.#grpc.close();
   }
@@ -215,11 +231,11 @@ export class Connection {
     };
   }
 
-  #track(cancel: () => void, signal?: AbortSignal): () => void {
-    this.#cancels.add(cancel);
+  #track(cancel: () => void, signal?: AbortSignal, cancels = this.#cancels): () => void {
+    cancels.add(cancel);
     const unsubscribe = onAbort(signal, cancel);
     return () => {
-      this.#cancels.delete(cancel);
+      cancels.delete(cancel);
       unsubscribe();
     };
   }

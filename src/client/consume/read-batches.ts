@@ -26,6 +26,16 @@ export interface ReadRange extends RequestedTopic {
   readonly linearizable: boolean;
   readonly minOffset: number | undefined;
   readonly signal: AbortSignal | undefined;
+  /** End early, after about this number of bytes. */
+  readonly bytesMax?: number;
+}
+
+/** Batches of a range, one array for each message. */
+export type BatchSource = AsyncGenerator<readonly Uint8Array[], void, undefined>;
+
+/** The batch before the next offset. A range that continues another one gets the same object. */
+export interface LastBatch {
+  header?: BatchHeader | undefined;
 }
 
 /**
@@ -44,21 +54,24 @@ export async function* readBatches(
   range: ReadRange,
   retry: RetryPolicy,
   patienceMs: number,
-): AsyncGenerator<readonly Uint8Array[], void, undefined> {
+  seen: LastBatch = {},
+): BatchSource {
   const backoff = new Backoff(retry);
   let next = range.from;
   let progressedMs = performance.now();
-  let seen: BatchHeader | undefined;
   // After a deletion, another topic may have the name. Its offsets mean other records.
   let { topicEpoch } = range;
   while (next < range.end) {
-    let known = seen;
+    let known = seen.header;
     const offset = known === undefined ? next : next - 1;
     const maxRecords = Number.isFinite(range.end) ? range.end - offset : 0;
-    const asked = { ...range, topicEpoch, offset, maxRecords, maxBytes: 0 };
+    const maxBytes = range.bytesMax === undefined ? 0 : range.bytesMax + (known?.batchLength ?? 0);
+    const asked = { ...range, topicEpoch, offset, maxRecords, maxBytes };
     const request = encodeConsumeRequest(asked);
     const { call, release } = connection.readStream("ConsumeBatches", request, range);
     const beganMs = performance.now();
+    const nextBefore = next;
+    let hasMessages = false;
     let failure: ProglogError;
     let overdue: NodeJS.Timeout | undefined;
     const wait = (): void => {
@@ -74,6 +87,7 @@ export async function* readBatches(
         const response = decodeAnswer(decodeConsumeBatchResponse, message);
         const batches = batchesOf(response, known === undefined ? next : offset);
         ({ topicEpoch } = response);
+        hasMessages = true;
         if (known !== undefined) {
           const again = batches.shift();
           if (again === undefined) continue;
@@ -88,19 +102,24 @@ export async function* readBatches(
         clearTimeout(overdue);
         backoff.reset();
         next = batchEndOffset(last);
-        seen = readBatchHeader(last);
+        seen.header = readBatchHeader(last);
         yield batches;
         if (next >= range.end) return;
         progressedMs = performance.now();
         wait();
       }
       if (next >= range.end) return;
+      if (maxBytes > 0 && hasMessages) {
+        // The repeated batch has used up the limit: an erasure can make it larger.
+        if (next === nextBefore) seen.header = undefined;
+        return;
+      }
       throw new ProglogError("UNAVAILABLE", `${serverOf(call)} ended the stream`);
     } catch (caught) {
       const error = connection.errorOf(caught, range.signal);
       if (known !== undefined && GONE.includes(error.code)) {
         // The last batch was deleted. The batches after it may still exist.
-        seen = undefined;
+        seen.header = undefined;
         continue;
       }
       // Without this, occasional restarts over months would use up the attempts. A long-lived

@@ -4,21 +4,30 @@ import {
   readBatchHeader,
   readError,
   RecordCursor,
+  type TopicPartition,
 } from "../../base/index.ts";
 import { inflateBatch } from "../../compression/index.ts";
 import { abortError, onAbort } from "../abort.ts";
 import type { RecordsOptions } from "../options.ts";
-import type { ReadRange } from "./read-batches.ts";
-import { type ReadRecord, recordAt, sharedRecordAt } from "./read-record.ts";
+import { PARTITION_RECORDS, type ReadRecord, type RecordMakers } from "./read-record.ts";
 
-/** Batches of a range, one array for each message. */
-export type BatchSource = AsyncGenerator<readonly Uint8Array[], void, undefined>;
-
-/** The source of a stream's batches. It is used when the first record is requested. */
-export interface RecordStreamSource {
-  resolve(signal: AbortSignal): Promise<ReadRange>;
-  read(range: ReadRange): BatchSource;
+/** How far a stream has returned the records of a partition. */
+export interface PartitionProgress extends TopicPartition {
+  /** The offset after the last returned record, at first the start. The stream updates it. */
+  position: number;
+  /** Records from this offset on are not returned. */
+  readonly end: number;
 }
+
+/** The batches of one message of a server. */
+export interface Message {
+  readonly progress: PartitionProgress;
+  readonly batches: readonly Uint8Array[];
+}
+
+export type MessageSource = AsyncGenerator<Message, void, undefined>;
+
+type Signals = Pick<RecordsOptions, "signal" | "closeSignal">;
 
 /**
  * The first records of a stream are plain objects, for strict comparisons in tests. Creating their
@@ -32,8 +41,11 @@ const DONE: IteratorReturnResult<undefined> = { done: true, value: undefined };
  * cost only one promise.
  */
 export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDisposable {
-  readonly #source: RecordStreamSource;
-  readonly #signals: Pick<RecordsOptions, "signal" | "closeSignal">;
+  readonly #open: (signal: AbortSignal) => MessageSource;
+  readonly #signals: Signals;
+  readonly #makers: RecordMakers;
+  /** For several partitions. The range of a single one has an end instead. */
+  readonly #limit: number;
   /** Aborted by the caller's signals, and by `return`. */
   readonly #stop = new AbortController();
   #isReturned = false;
@@ -42,25 +54,28 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   readonly #cursor = new RecordCursor({ inflate: () => this.#inflated as Uint8Array });
   /** The records of the next batch if it is compressed. They are decompressed before it is opened. */
   #inflated: Uint8Array | undefined;
-  #messages: BatchSource | undefined;
-  #from = 0;
-  #end = 0;
+  #messages: MessageSource | undefined;
+  #progress: PartitionProgress = { topic: "", partition: 0, position: 0, end: 0 };
   #batches: readonly Uint8Array[] = [];
   #nextBatch = 0;
   #term = 0;
-  #plainRecords = 0;
+  #returnedCount = 0;
   #isOpen = false;
   /** Calls of `next` that wait for a message, in order. */
   #queued = 0;
   #tail: Promise<unknown> = Promise.resolve();
 
-  /** @private Made by `Client.records`. */
+  /** @private Made by `Client.records`. `open` is called when the first record is requested. */
   constructor(
-    source: RecordStreamSource,
-    signals: Pick<RecordsOptions, "signal" | "closeSignal"> = {},
+    open: (signal: AbortSignal) => MessageSource,
+    signals: Signals,
+    makers: RecordMakers = PARTITION_RECORDS,
+    limit: number = Infinity,
   ) {
-    this.#source = source;
+    this.#open = open;
     this.#signals = signals;
+    this.#makers = makers;
+    this.#limit = limit;
   }
 
   [Symbol.asyncIterator](): this {
@@ -108,13 +123,14 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
         const record = this.#take();
         if (record !== undefined) return { done: false, value: record };
         if (await this.#inflateNext()) continue;
-        this.#messages ??= await this.#begin();
+        this.#messages ??= this.#begin();
         const message = await this.#messages.next();
         if (message.done === true) {
           this.#forget();
           return DONE;
         }
-        this.#batches = message.value;
+        this.#progress = message.value.progress;
+        this.#batches = message.value.batches;
         this.#nextBatch = 0;
       }
     } catch (error) {
@@ -126,7 +142,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     }
   }
 
-  async #begin(): Promise<BatchSource> {
+  #begin(): MessageSource {
     const { signal, closeSignal } = this.#signals;
     const forget = onAbort(signal, (error) => this.#stopNow(error));
     const forgetClose = onAbort(closeSignal, () => void this.close().catch(ignore));
@@ -135,10 +151,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
       forgetClose();
     };
     this.#assertGoesOn();
-    const range = await this.#source.resolve(this.#stop.signal);
-    this.#from = range.from;
-    this.#end = range.end;
-    return this.#source.read(range);
+    return this.#open(this.#stop.signal);
   }
 
   async #failWith(error: unknown): Promise<never> {
@@ -173,13 +186,20 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
       this.#nextBatch += 1;
       this.#openBatch(batch);
     }
-    if (cursor.offset >= this.#end) {
+    const progress = this.#progress;
+    if (cursor.offset >= progress.end) {
       this.#dropBatches();
       return undefined;
     }
-    if (this.#plainRecords === PLAIN_RECORDS) return sharedRecordAt(cursor, this.#term);
-    this.#plainRecords += 1;
-    return recordAt(cursor, this.#term);
+    const makers = this.#makers;
+    const record =
+      this.#returnedCount < PLAIN_RECORDS
+        ? makers.plain(cursor, this.#term, progress)
+        : makers.shared(cursor, this.#term, progress);
+    progress.position = record.offset + 1;
+    this.#returnedCount += 1;
+    if (this.#returnedCount >= this.#limit) void this.close().catch(ignore);
+    return record;
   }
 
   /** Decompresses the next batch. Returns false if there is no such batch. */
@@ -198,7 +218,7 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
     // The producer made this checksum, so it covers the whole way of the record.
     if (!isCompressed(batch)) checkBatchChecksum(batch, header);
     this.#term = header.leaderEpoch;
-    this.#cursor.skipTo(this.#from);
+    this.#cursor.skipTo(this.#progress.position);
     this.#isOpen = true;
   }
 }

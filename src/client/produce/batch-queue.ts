@@ -7,7 +7,9 @@ import {
 import {
   assert,
   type BatchBuilder,
+  decodeBatch,
   Deque,
+  partitionOfKey,
   type ProducerIdentity,
   type ProducerStamp,
   ProglogError,
@@ -15,6 +17,7 @@ import {
   recordSize,
 } from "../../base/index.ts";
 import * as limits from "../limits.ts";
+import type { Compressor } from "./compressor.ts";
 import { Builders } from "./batch-builders.ts";
 import { Lane, PendingBatch, Sent, withOutcome } from "./pending-batch.ts";
 
@@ -27,6 +30,11 @@ export interface BatchQueueOptions {
   readonly batchBytesMax: number;
   /** Bytes of the batches that are not acknowledged yet. */
   readonly bufferBytesMax: number;
+  /** Records without a target of their own go to all partitions of `target`'s topic. */
+  readonly isWholeTopic: boolean;
+  readonly compressor: Compressor | undefined;
+  /** Called when a compressed batch can be sent. */
+  readonly compressed: () => void;
 }
 
 /**
@@ -43,6 +51,14 @@ export class BatchQueue {
   readonly #ownKey: string;
   /** The other partitions that this producer has written to. */
   readonly #others = new Map<string, Lane>();
+  /** The lanes of a whole topic, by partition. Empty while their number is unknown. */
+  #partitions: Lane[] = [];
+  /** Until then, its open batch has all records, and `#unplacedTargets` has their targets. */
+  #unplaced: Lane | undefined;
+  readonly #unplacedTargets: (RequestedTarget | undefined)[] = [];
+  /** Records without a key fill one batch, then one of the next partition. */
+  #keyless: PendingBatch | undefined;
+  #keylessTurn = Math.floor(Math.random() * limits.topicPartitionsMax);
   readonly #builders: Builders;
   readonly #sealed = new Deque<PendingBatch>();
   #sealedBytes = 0;
@@ -68,7 +84,8 @@ export class BatchQueue {
 
   constructor(options: BatchQueueOptions) {
     this.#options = options;
-    this.#own = new Lane(options.target);
+    this.#own = new Lane(options.target, options.isWholeTopic);
+    if (options.isWholeTopic) this.#unplaced = new Lane(options.target, true);
     this.#ownKey = partitionKey(options.target);
     this.#builders = new Builders(options.batchBytesMax);
     const { producerBufferBytesMax, producerBufferRecordsMax } = limits;
@@ -85,6 +102,34 @@ export class BatchQueue {
    */
   stampWith(identity: ProducerIdentity | undefined): void {
     this.#stamping = identity ?? "none";
+  }
+
+  /** Sets the number of partitions of a whole topic, for records that are not in a partition yet. */
+  setPartitionsCount(count: number): void {
+    if (count === this.#partitions.length) return;
+    const { log, create } = this.#options.target;
+    this.#partitions = Array.from({ length: count }, (_, partition) =>
+      this.#laneOf({ log, partition, create }),
+    );
+    this.#keyless = undefined;
+    const unplaced = this.#unplaced;
+    this.#unplaced = undefined;
+    if (unplaced?.open === undefined || unplaced.builder === undefined) return;
+    this.#open.delete(unplaced);
+    this.#openBytes -= unplaced.builder.size;
+    this.#openRecords -= unplaced.builder.count;
+    const targets = this.#unplacedTargets.splice(0);
+    const answer = decodeBatch(unplaced.builder.finish()).map((record, at) => {
+      const sent = this.#place(record, targets[at], 0);
+      assert(sent !== undefined, "batches can be sealed when the partitions are known");
+      return sent;
+    });
+    unplaced.open.settle({ answer });
+  }
+
+  /** Whether accepted records wait for the number of partitions. */
+  get hasUnplaced(): boolean {
+    return this.#unplaced?.open !== undefined;
   }
 
   /**
@@ -131,16 +176,49 @@ export class BatchQueue {
     const bytes = this.#sealedBytes + this.#openBytes + recordSize(record);
     if (bytes > this.#options.bufferBytesMax && !this.isEmpty) return undefined;
     const nowMs = record.timestampMs ? 0 : this.#now();
-    const lane = target === undefined ? this.#own : this.#laneOf(target);
+    this.#options.compressor?.checkTopic((target ?? this.#own.target).log);
+    const unplaced = this.#unplaced;
+    if (unplaced === undefined) return this.#place(record, target, nowMs);
+    if (this.#openRecords >= limits.producerUnplacedRecordsMax) return undefined;
+    if (!this.#add(unplaced, record, nowMs)) return undefined;
+    this.#unplacedTargets.push(target);
+    return this.#lastIn(unplaced);
+  }
+
+  #place(
+    record: RecordInput,
+    target: RequestedTarget | undefined,
+    nowMs: number,
+  ): Sent | undefined {
+    const lane = target === undefined ? this.#laneOfKey(record.key) : this.#laneOf(target);
     if (target?.create === true && lane.target.create !== true) {
       lane.target = { ...lane.target, create: true };
     }
     if (!this.#add(lane, record, nowMs)) {
       if (!this.isStamping) return undefined;
+      assert(lane.open !== undefined, "an empty batch takes any legal record");
       this.#seal(lane);
-      const isAdded = this.#add(lane, record, nowMs);
-      assert(isAdded, "an empty batch takes any legal record");
+      return this.#place(record, target, nowMs);
     }
+    const sent = this.#lastIn(lane);
+    if (target === undefined && (record.key ?? null) === null) this.#keyless = lane.open;
+    return sent;
+  }
+
+  #laneOfKey(key: Uint8Array | null | undefined): Lane {
+    const partitions = this.#partitions;
+    if (partitions.length <= 1) return this.#own;
+    if (key !== undefined && key !== null) {
+      return partitions[partitionOfKey(key, partitions.length)] as Lane;
+    }
+    const batch = this.#keyless;
+    if (batch !== undefined && batch.lane.open === batch) return batch.lane;
+    this.#keylessTurn = (this.#keylessTurn + 1) % partitions.length;
+    return partitions[this.#keylessTurn] as Lane;
+  }
+
+  /** The record that was just added. */
+  #lastIn(lane: Lane): Sent {
     if (lane.open === undefined) {
       lane.open = new PendingBatch(lane);
       this.#open.add(lane);
@@ -167,21 +245,22 @@ export class BatchQueue {
       const message = `a producer can write to ${limits.partitionsMax} partitions: open another producer`;
       throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
     }
-    lane = new Lane(target);
+    lane = new Lane(target, this.#options.isWholeTopic);
     this.#others.set(key, lane);
     return lane;
   }
 
   /**
    * The next message to send. Open batches are sealed only if they are due. Undefined also if too many
-   * batches for the same partition are unanswered.
+   * batches for the same partition are unanswered, or if the next one is being compressed.
    */
   take(isDue: boolean): Buffer | undefined {
     if (this.#sentCount === this.#sealed.length && isDue) {
       for (const lane of [...this.#open]) this.#seal(lane);
     }
     const batch = this.#sealed.at(this.#sentCount);
-    if (batch === undefined || batch.lane.sentCount >= limits.producerBatchesMax) return undefined;
+    if (batch?.message === undefined || batch.lane.sentCount >= limits.producerBatchesMax)
+      return undefined;
     this.#sentCount += 1;
     batch.lane.sentCount += 1;
     batch.openAttempts += 1;
@@ -205,7 +284,7 @@ export class BatchQueue {
 
   #reuse({ message, isSentAgain }: PendingBatch): void {
     // grpc-js may still hold a message that was sent again, for the stream that broke.
-    if (message === undefined || isSentAgain) return;
+    if (message === undefined || isSentAgain || this.#options.compressor !== undefined) return;
     if (message.buffer.byteLength !== this.#spareBytes) return;
     if (this.#spare.length < limits.producerBatchesMax)
       this.#spare.push(Buffer.from(message.buffer));
@@ -269,9 +348,9 @@ export class BatchQueue {
 
   #forget(count: number): PendingBatch[] {
     const batches = this.#sealed.slice(0, count);
-    for (const [at, { message, recordCount, lane }] of batches.entries()) {
+    for (const [at, { bufferBytes, recordCount, lane }] of batches.entries()) {
       this.#sealed.shift();
-      this.#sealedBytes -= message?.length ?? 0;
+      this.#sealedBytes -= bufferBytes;
       this.#sealedRecords -= recordCount;
       if (at < this.#sentCount) lane.sentCount -= 1;
     }
@@ -284,14 +363,29 @@ export class BatchQueue {
     if (batch === undefined || builder === undefined || !this.isStamping) return;
     batch.recordCount = builder.count;
     const { size } = builder;
-    const head = encodeProduceBatchHead(lane.target, size, lane.expectedOffset);
-    if (lane.expectedOffset !== undefined) lane.expectedOffset += batch.recordCount;
-    const message = this.#allocate(head.length + size);
-    message.set(head);
-    builder.finishInto(message, head.length, { stamp: this.#nextStamp(lane, batch.recordCount) });
-    batch.message = message;
+    const { target, expectedOffset } = lane;
+    const head = encodeProduceBatchHead(target, size, expectedOffset);
+    if (expectedOffset !== undefined) lane.expectedOffset = expectedOffset + batch.recordCount;
+    const stamp = this.#nextStamp(lane, batch.recordCount);
+    const { compressor, compressed } = this.#options;
+    batch.bufferBytes = head.length + size;
+    if (compressor === undefined) {
+      batch.message = this.#allocate(batch.bufferBytes);
+      batch.message.set(head);
+      builder.finishInto(batch.message, head.length, { stamp });
+    } else {
+      void compressor
+        .compress(builder.finish({ stamp }), () => !batch.isSettled)
+        .then((bytes) => {
+          const shorterHead = encodeProduceBatchHead(target, bytes.length, expectedOffset);
+          batch.message = Buffer.allocUnsafeSlow(shorterHead.length + bytes.length);
+          batch.message.set(shorterHead);
+          batch.message.set(bytes, shorterHead.length);
+          compressed();
+        });
+    }
     this.#sealed.push(batch);
-    this.#sealedBytes += message.length;
+    this.#sealedBytes += batch.bufferBytes;
     this.#sealedRecords += batch.recordCount;
     this.#open.delete(lane);
     this.#openBytes -= size;

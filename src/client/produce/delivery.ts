@@ -25,6 +25,8 @@ export interface DeliveryOptions {
   /** The delivery fails after this time without any response, over all attempts. */
   readonly deliveryTimeoutMs: number;
   readonly retry: RetryPolicy;
+  /** For a whole topic: asks for the number of its partitions. */
+  readonly partitionsCount: ((signal: AbortSignal) => Promise<number>) | undefined;
 }
 
 /** Events of a delivery, for its producer. */
@@ -211,7 +213,9 @@ export class Delivery {
   async #identify(): Promise<void> {
     // `register` is asynchronous even without a request: `room` must not be called before
     // `#running` is set.
+    const count = await this.#options.partitionsCount?.(this.#stop.signal);
     this.#queue.stampWith(await this.#register());
+    if (count !== undefined) this.#queue.setPartitionsCount(count);
     this.#progressed();
     this.#isAwaited = false;
     this.#identityEvents.known();

@@ -13,6 +13,11 @@ export interface Ack {
   readonly duplicate: boolean;
 }
 
+/** The acknowledgement of a producer of a whole topic. */
+export interface TopicAck extends Ack {
+  readonly partition: number;
+}
+
 /** The records of a producer for one partition. */
 export class Lane {
   target: RequestedTarget;
@@ -27,12 +32,18 @@ export class Lane {
   /** Batches that were sent and are not answered. */
   sentCount = 0;
 
-  constructor(target: RequestedTarget) {
+  /** Whether acknowledgements name the partition. */
+  readonly hasTopicAcks: boolean;
+
+  constructor(target: RequestedTarget, hasTopicAcks: boolean) {
     this.target = target;
+    this.hasTopicAcks = hasTopicAcks;
   }
 }
 
-type Outcome = { readonly answer: BatchAnswer } | { readonly error: ProglogError };
+/** The server's answer, or the new places of records that waited for the number of partitions. */
+type Answer = BatchAnswer | Sent[];
+type Outcome = { readonly answer: Answer } | { readonly error: ProglogError };
 
 /**
  * A batch of a producer: first open, then sealed into a message, then settled once. The promise is
@@ -40,19 +51,25 @@ type Outcome = { readonly answer: BatchAnswer } | { readonly error: ProglogError
  */
 export class PendingBatch {
   readonly lane: Lane;
-  /** The encoded request, set when the batch is sealed. Retries send the same bytes. */
+  /** The encoded request, set when the batch is sealed and compressed. Retries send the same bytes. */
   message: Buffer | undefined;
+  /** Its share of the producer's buffer: the size of the request without compression. */
+  bufferBytes = 0;
   recordCount = 0;
   /** The batch was sent on more than one stream. */
   isSentAgain = false;
   /** The number of streams on which it was sent and that did not report its outcome. */
   openAttempts = 0;
   #outcome: Outcome | undefined;
-  #promise: Promise<BatchAnswer> | undefined;
+  #promise: Promise<Answer> | undefined;
   #settle: ((outcome: Outcome) => void) | undefined;
 
   constructor(lane: Lane) {
     this.lane = lane;
+  }
+
+  get isSettled(): boolean {
+    return this.#outcome !== undefined;
   }
 
   settle(outcome: Outcome): void {
@@ -60,7 +77,7 @@ export class PendingBatch {
     this.#settle?.(outcome);
   }
 
-  answered(): Promise<BatchAnswer> {
+  answered(): Promise<Answer> {
     if (this.#promise === undefined) {
       this.#promise = new Promise((resolve, reject) => {
         this.#settle = (outcome) => {
@@ -89,10 +106,10 @@ export function withOutcome(error: ProglogError, notAppended: boolean): ProglogE
 }
 
 /** A record that a producer has accepted. */
-export class Sent {
+export class Sent<A extends Ack = Ack> {
   readonly #batch: PendingBatch;
   readonly #index: number;
-  #ack: Promise<Ack> | undefined;
+  #ack: Promise<A> | undefined;
 
   constructor(batch: PendingBatch, index: number) {
     this.#batch = batch;
@@ -104,16 +121,21 @@ export class Sent {
    * is certainly not in the log; when it is false, the record may have been appended. You need not
    * handle this promise: `flush` and `close` report failures too.
    */
-  get ack(): Promise<Ack> {
+  get ack(): Promise<A> {
     if (this.#ack === undefined) {
-      this.#ack = this.#batch.answered().then(({ baseOffset, term, duplicate }) => ({
-        offset: baseOffset + this.#index,
-        term,
-        duplicate,
-      }));
+      this.#ack = this.#batch.answered().then((answer) => this.#ackIn(answer)) as Promise<A>;
       this.#ack.catch(ignore);
     }
     return this.#ack;
+  }
+
+  #ackIn(answer: Answer): Ack | TopicAck | Promise<Ack> {
+    if (Array.isArray(answer)) return (answer[this.#index] as Sent).ack;
+    const { baseOffset, term, duplicate } = answer;
+    const offset = baseOffset + this.#index;
+    const { hasTopicAcks, target } = this.#batch.lane;
+    if (!hasTopicAcks) return { offset, term, duplicate };
+    return { partition: target.partition ?? 0, offset, term, duplicate };
   }
 }
 

@@ -1,14 +1,21 @@
-import type { BatchAnswer, RequestedTarget } from "../../api/index.ts";
-import { checkRecord, ProglogError, type RecordInput } from "../../base/index.ts";
+import type { RequestedTarget } from "../../api/index.ts";
+import {
+  checkRecord,
+  type ProducerRecord,
+  ProglogError,
+  type RecordInput,
+} from "../../base/index.ts";
 import { abortError, onAbort, unlessAborted } from "../abort.ts";
-import { checkTarget, inBytes } from "../arguments.ts";
-import type { CallOptions, Connection } from "../connection/connection.ts";
+import { checkTarget, inBytes, invalid } from "../arguments.ts";
+import type { Calls } from "../calls.ts";
+import type { CallOptions } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { warnOfUnknown, warnOnce } from "../warnings.ts";
 import { BatchQueue } from "./batch-queue.ts";
+import { type Compression, compressorFor } from "./compressor.ts";
 import { Delivery, type DeliveryOptions } from "./delivery.ts";
-import { type Sent, withOutcome } from "./pending-batch.ts";
+import { type Ack, type Sent, withOutcome } from "./pending-batch.ts";
 
 export interface ProducerOptions {
   /**
@@ -36,6 +43,11 @@ export interface ProducerOptions {
   readonly bufferBytesMax?: number | undefined;
   /** The producer fails after this time without any response, including all retries. */
   readonly deliveryTimeoutMs?: number | undefined;
+  /**
+   * Default: `none`. `gzip` runs in Node's thread pool. `lz4` runs on the event loop, and the topic
+   * `default` does not accept it. Limits count the bytes before compression.
+   */
+  readonly compression?: Compression | undefined;
 }
 
 const OPTIONS: Readonly<Record<keyof ProducerOptions, true>> = {
@@ -45,30 +57,29 @@ const OPTIONS: Readonly<Record<keyof ProducerOptions, true>> = {
   batchBytesMax: true,
   bufferBytesMax: true,
   deliveryTimeoutMs: true,
+  compression: true,
 };
 
 export interface SendOptions extends CallOptions {
   /** Default: the topic of the client that opened the producer. */
   readonly topic?: string | undefined;
-  /** The partition of `topic`. Default: 0. */
+  /** The partition of `topic`. Default: 0, or by the key in the producer's own whole topic. */
   readonly partition?: number | undefined;
   /** Create `topic` if it does not exist, with one partition. */
   readonly create?: boolean | undefined;
 }
 
-/** Settings that a producer takes from its client. */
-export interface ProducerContext extends Pick<DeliveryOptions, "timeoutMs" | "retry"> {
-  /** Where its records go. */
-  readonly target: RequestedTarget;
-  readonly connection: Connection;
-  /** Called with each answer of the server. */
-  readonly answered: (answer: BatchAnswer, target: RequestedTarget) => void;
-}
+const SEND_OPTIONS: Readonly<Record<keyof SendOptions, true>> = {
+  signal: true,
+  topic: true,
+  partition: true,
+  create: true,
+};
 
-interface WaitingSend {
+interface WaitingSend<A extends Ack> {
   readonly record: RecordInput;
   readonly target: RequestedTarget | undefined;
-  readonly resolve: (sent: Sent) => void;
+  readonly resolve: (sent: Sent<A>) => void;
   readonly reject: (error: ProglogError) => void;
 }
 
@@ -81,20 +92,30 @@ interface WaitingSend {
  * - One producer can write to any number of topics. Records for one partition keep their order.
  * - The bytes of a record are copied when `send` accepts it. Do not change them before.
  */
-export class Producer implements AsyncDisposable {
+export class Producer<A extends Ack = Ack> implements AsyncDisposable {
+  readonly #calls: Calls;
+  readonly #target: RequestedTarget;
+  readonly #isWholeTopic: boolean;
   readonly #queue: BatchQueue;
   readonly #delivery: Delivery;
-  readonly #waiting: WaitingSend[] = [];
+  readonly #waiting: WaitingSend<A>[] = [];
   #turn: Promise<void> | undefined;
   #failure: ProglogError | undefined;
   /** The first failure that neither `flush` nor `close` has thrown yet. */
   #unreported: ProglogError | undefined;
   #closing: Promise<void> | undefined;
+  /** Ends the updates of the number of partitions. */
+  #unwatch: (() => void) | undefined;
 
   /** @private Made by `Client.producer`. */
-  constructor(context: ProducerContext, options: ProducerOptions) {
+  constructor(
+    calls: Calls,
+    target: RequestedTarget,
+    options: ProducerOptions,
+    isWholeTopic = false,
+  ) {
     warnOfUnknown("producer()", options, OPTIONS);
-    const { target, timeoutMs, retry } = context;
+    const { timeoutMs, retry } = calls;
     const batchBytesMax = options.batchBytesMax ?? limits.producerBatchBytesMax;
     const bufferBytesMax = options.bufferBytesMax ?? limits.producerBufferBytesMax;
     if (!(batchBytesMax > 0 && batchBytesMax <= limits.batchBytesMax && bufferBytesMax > 0)) {
@@ -111,10 +132,21 @@ export class Producer implements AsyncDisposable {
       idempotent: options.idempotent ?? true,
       lingerMs: Math.min(options.lingerMs ?? 0, limits.timerMsMax),
       deliveryTimeoutMs: options.deliveryTimeoutMs ?? limits.deliveryTimeoutMs,
+      partitionsCount: isWholeTopic ? (signal) => this.#partitionsCount(signal) : undefined,
     };
-    this.#queue = new BatchQueue({ target, batchBytesMax, bufferBytesMax });
-    this.#delivery = new Delivery(context.connection, this.#queue, delivery, {
-      answered: context.answered,
+    this.#calls = calls;
+    this.#target = target;
+    this.#isWholeTopic = isWholeTopic;
+    this.#queue = new BatchQueue({
+      target,
+      batchBytesMax,
+      bufferBytesMax,
+      isWholeTopic,
+      compressor: compressorFor(options.compression),
+      compressed: () => this.#delivery.pump(),
+    });
+    this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
+      answered: (answer, to) => calls.acknowledged(to, answer),
       room: () => this.#admit(),
       lost: (error) => {
         this.#unreported ??= error;
@@ -128,8 +160,8 @@ export class Producer implements AsyncDisposable {
    * also waits for the next turn of the event loop, so that a loop of `await send()` does not block
    * it.
    */
-  send(record: RecordInput<string | Uint8Array>, options: SendOptions = {}): Promise<Sent> {
-    let sent: Sent | undefined;
+  send(record: ProducerRecord, options: SendOptions = {}): Promise<Sent<A>> {
+    let sent: Sent<A> | undefined;
     try {
       if (options.signal?.aborted) throw abortError(options.signal);
       sent = this.trySend(record, options);
@@ -146,16 +178,14 @@ export class Producer implements AsyncDisposable {
    * Like `send`, but synchronous: returns undefined if the buffer is full. Throws the errors that
    * `send` rejects with.
    */
-  trySend(
-    record: RecordInput<string | Uint8Array>,
-    options: Omit<SendOptions, "signal"> = {},
-  ): Sent | undefined {
+  trySend(record: ProducerRecord, options: Omit<SendOptions, "signal"> = {}): Sent<A> | undefined {
     if (this.#failure !== undefined) throw this.#failure;
     if (this.#closing !== undefined) throw notSent(closedError());
+    warnOfUnknown("send()", options, SEND_OPTIONS);
     const bytes = inBytes(record);
     if (this.#waiting.length > 0) return undefined;
     try {
-      return this.#put(bytes, targetOf(options));
+      return this.#put(bytes, this.#targetOf(options));
     } catch (error) {
       throw notSent(error);
     }
@@ -179,6 +209,13 @@ export class Producer implements AsyncDisposable {
    */
   expectOffset(offset: number): void {
     if (this.#failure !== undefined) throw this.#failure;
+    if (this.#isWholeTopic) {
+      throw notSent(
+        invalid(
+          "expectOffset() needs a producer of one partition, because each has its own offsets",
+        ),
+      );
+    }
     if (!Number.isSafeInteger(offset) || offset < 0 || !this.#queue.isEmpty) {
       throw new ProglogError(
         "INVALID_ARGUMENT",
@@ -221,6 +258,7 @@ export class Producer implements AsyncDisposable {
       await this.#delivery.abort(ProglogError.from(error));
     }
     await this.#delivery.end();
+    this.#unwatch?.();
     this.#throwUnreported();
   }
 
@@ -229,16 +267,41 @@ export class Producer implements AsyncDisposable {
    * if the signal is aborted.
    */
   async #settled(signal: AbortSignal | undefined): Promise<void> {
-    const { newest } = this.#queue;
+    const { newest, hasUnplaced } = this.#queue;
     if (newest.length === 0) return;
     this.#delivery.sendAll();
     const settled = Promise.allSettled(newest.map((batch) => batch.answered()));
     await unlessAborted(settled, signal);
+    // Those records have only moved to the batches of their partitions.
+    if (hasUnplaced) await this.#settled(signal);
   }
 
-  #put(record: RecordInput, target: RequestedTarget | undefined): Sent | undefined {
+  /** Never a remembered number: a partition that no longer exists would end the producer. */
+  async #partitionsCount(signal: AbortSignal): Promise<number> {
+    const { counts } = this.#calls;
+    const count = await counts.forAppend(this.#target, signal);
+    if (signal.aborted) return count;
+    this.#unwatch ??= counts.watch(this.#target.log, (later) => {
+      if (this.#queue.isStamping) this.#queue.setPartitionsCount(later);
+    });
+    return count;
+  }
+
+  /** Undefined: the producer's own partition, or its whole topic. */
+  #targetOf({ topic, partition, create }: SendOptions): RequestedTarget | undefined {
+    if (topic === undefined) {
+      if (partition === undefined && create === undefined) return undefined;
+      throw notSent(invalid('"partition" and "create" need "topic"'));
+    }
+    if (this.#isWholeTopic && topic === this.#target.log && partition === undefined)
+      return undefined;
+    return checkTarget({ log: topic, partition, create });
+  }
+
+  #put(record: RecordInput, target: RequestedTarget | undefined): Sent<A> | undefined {
+    this.#calls.unnamed.used(target ?? this.#target);
     const sealedBefore = this.#queue.sealedTotal;
-    const sent = this.#queue.put(record, target);
+    const sent = this.#queue.put(record, target) as Sent<A> | undefined;
     if (this.#queue.sealedTotal !== sealedBefore) {
       // Must be scheduled before the new batch's own `setImmediate`, so that the sender continues
       // first.
@@ -258,9 +321,9 @@ export class Producer implements AsyncDisposable {
     });
   }
 
-  #waitForRoom(record: RecordInput, options: SendOptions): Promise<Sent> {
+  #waitForRoom(record: RecordInput, options: SendOptions): Promise<Sent<A>> {
     const { signal } = options;
-    const target = targetOf(options);
+    const target = this.#targetOf(options);
     checkRecord(record);
     if (this.#waiting.length >= limits.producerWaitingMax) {
       throw new ProglogError(
@@ -268,8 +331,8 @@ export class Producer implements AsyncDisposable {
         `${this.#waiting.length} calls of send() wait for space in the buffer: await each call before the next`,
       );
     }
-    return new Promise<Sent>((resolve, reject) => {
-      const waiting: WaitingSend = {
+    return new Promise<Sent<A>>((resolve, reject) => {
+      const waiting: WaitingSend<A> = {
         record,
         target,
         resolve: (sent) => {
@@ -305,6 +368,8 @@ export class Producer implements AsyncDisposable {
   }
 
   #fail(error: ProglogError, hadRecords: boolean): void {
+    this.#unwatch?.();
+    if (error.code === "UNKNOWN_LOG") this.#calls.counts.forget(this.#target.log);
     if (error.code === "CLOSED" && this.#closing === undefined && hadRecords) {
       warnOnce(
         "A client was closed before its producer: records that were not durable yet are lost.",
@@ -322,16 +387,6 @@ export class Producer implements AsyncDisposable {
     this.#unreported = undefined;
     if (unreported !== undefined) throw unreported;
   }
-}
-
-/** Undefined: the producer's own topic. */
-function targetOf({ topic, partition, create }: SendOptions): RequestedTarget | undefined {
-  if (topic === undefined) {
-    if (partition === undefined && create === undefined) return undefined;
-    const message = '"partition" and "create" need "topic"';
-    throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
-  }
-  return checkTarget({ log: topic, partition, create });
 }
 
 function closedError(): ProglogError {

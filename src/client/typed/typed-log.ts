@@ -1,33 +1,37 @@
 import {
   closable,
   type ClosableStream,
+  located,
+  type ProducerRecord,
   ProglogError,
   readError,
   type RecordInput,
+  type TopicPartition,
 } from "../../base/index.ts";
 import { unlessAborted } from "../abort.ts";
 import { inBytes } from "../arguments.ts";
 import type { CallOptions } from "../connection/connection.ts";
-import type { LogRecord } from "../consume/read-record.ts";
+import type { LogRecord, ReadRecord } from "../consume/read-record.ts";
 import type { RecordStream } from "../consume/record-stream.ts";
 import type { ProduceAnswer, ProduceOptions, ReadOptions, RecordsOptions } from "../options.ts";
-import type { Sent } from "../produce/pending-batch.ts";
+import type { Ack, Sent } from "../produce/pending-batch.ts";
 import type { Producer, ProducerOptions } from "../produce/producer.ts";
+import { warnOfUnknown } from "../warnings.ts";
 import type { Codec } from "./codec.ts";
 
 /** The log of bytes below a typed log. */
 export interface BytesLog {
   produce(record: RecordInput, options?: ProduceOptions): Promise<ProduceAnswer>;
-  read(offset: number, options?: ReadOptions): Promise<LogRecord>;
+  read(offset: number, options?: ReadOptions): Promise<ReadRecord>;
   records(options?: RecordsOptions): RecordStream;
   producer(options?: ProducerOptions): Producer;
 }
 
 /** The other fields of a record: `key`, `headers` and `timestampMs`. */
-export type RecordMeta<Bytes = Uint8Array> = Omit<RecordInput<Bytes>, "value">;
+export type RecordMeta<Bytes = Uint8Array> = Omit<ProducerRecord<Bytes>, "value">;
 
 /** A record with a valid value. */
-export interface ValidRecord<T> extends Omit<LogRecord, "value"> {
+export interface ValidRecord<T> extends Omit<LogRecord, "value">, TopicPartition {
   readonly isValid: true;
   readonly value: T;
 }
@@ -35,7 +39,7 @@ export interface ValidRecord<T> extends Omit<LogRecord, "value"> {
 /**
  * A record whose bytes are not a valid value. It is returned in its place, and reading continues.
  */
-export interface InvalidRecord extends Omit<LogRecord, "value"> {
+export interface InvalidRecord extends Omit<LogRecord, "value">, TopicPartition {
   readonly isValid: false;
   readonly bytes: Uint8Array | null;
   /** `INVALID_ARGUMENT`, with a sentence that says what is wrong. */
@@ -80,13 +84,13 @@ export class TypedLog<Input, Output = Input> {
 
   /** Like `Client.read`. An invalid record is returned, not thrown. */
   async read(offset: number, options: ReadOptions = {}): Promise<TypedRecord<Output>> {
-    return this.#decode(await this.#log.read(offset, options));
+    return decode(this.#codec, await this.#log.read(offset, options));
   }
 
   /** Like `Client.records`. Invalid records are returned, not thrown. */
   records(options: RecordsOptions = {}): ClosableStream<TypedRecord<Output>> {
     const records = this.#log.records(options);
-    return closable(this.#decoded(records), () => records.return());
+    return closable(decoded(this.#codec, records), () => records.return());
   }
 
   /** Only the valid records. */
@@ -95,26 +99,32 @@ export class TypedLog<Input, Output = Input> {
     const records = this.records(range);
     return closable(validOnes(records, onInvalid), () => records.return());
   }
+}
 
-  async *#decoded(records: RecordStream): AsyncGenerator<TypedRecord<Output>, void, undefined> {
-    for await (const record of records) yield await this.#decode(record);
-  }
+export async function* decoded<Output>(
+  codec: Codec<never, Output>,
+  records: RecordStream,
+): AsyncGenerator<TypedRecord<Output>, void, undefined> {
+  for await (const record of records) yield await decode(codec, record);
+}
 
-  async #decode(record: LogRecord): Promise<TypedRecord<Output>> {
-    const { value: bytes, ...rest } = record;
-    try {
-      if (bytes === null) throw new ProglogError("INVALID_ARGUMENT", "the record has no value");
-      return { ...rest, isValid: true, value: await this.#codec.decode(bytes) };
-    } catch (cause) {
-      const { message } = ProglogError.from(cause);
-      const details = { offset: String(record.offset) };
-      const error = readError(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
-      return { ...rest, isValid: false, bytes, error };
-    }
+async function decode<Output>(
+  codec: Codec<never, Output>,
+  record: ReadRecord,
+): Promise<TypedRecord<Output>> {
+  const { value: bytes, ...rest } = record;
+  try {
+    if (bytes === null) throw new ProglogError("INVALID_ARGUMENT", "the record has no value");
+    return located({ ...rest, isValid: true as const, value: await codec.decode(bytes) }, record);
+  } catch (cause) {
+    const { message } = ProglogError.from(cause);
+    const details = { offset: String(record.offset) };
+    const error = readError(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
+    return located({ ...rest, isValid: false as const, bytes, error }, record);
   }
 }
 
-async function* validOnes<T>(
+export async function* validOnes<T>(
   records: AsyncIterable<TypedRecord<T>>,
   onInvalid: ValuesOptions["onInvalid"],
 ): AsyncGenerator<ValidRecord<T>, void, undefined> {
@@ -124,15 +134,17 @@ async function* validOnes<T>(
   }
 }
 
+const SEND_OPTIONS = { key: true, headers: true, timestampMs: true, signal: true } as const;
+
 /** A producer of values, with the guarantees of `Producer`. */
-export class TypedProducer<Input> implements AsyncDisposable {
-  readonly #producer: Producer;
+export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposable {
+  readonly #producer: Producer<A>;
   readonly #codec: Codec<Input, unknown>;
   /** Settles when the last call of `send` has passed its value to the producer. */
   #tail: Promise<unknown> = Promise.resolve();
 
   /** @private Made by `TypedLog.producer`. */
-  constructor(producer: Producer, codec: Codec<Input, unknown>) {
+  constructor(producer: Producer<A>, codec: Codec<Input, unknown>) {
     this.#producer = producer;
     this.#codec = codec;
   }
@@ -141,7 +153,11 @@ export class TypedProducer<Input> implements AsyncDisposable {
    * Sends values in the order of the calls, however long their validation takes. An invalid value
    * does not stop the producer.
    */
-  send(value: Input, options: RecordMeta<string | Uint8Array> & CallOptions = {}): Promise<Sent> {
+  send(
+    value: Input,
+    options: RecordMeta<string | Uint8Array> & CallOptions = {},
+  ): Promise<Sent<A>> {
+    warnOfUnknown("send() of values", options, SEND_OPTIONS);
     const { key, headers, timestampMs, signal } = options;
     const bytes = encode(this.#codec, value);
     // `sent` reports the error. Without this handler, an early rejection would be unhandled.
@@ -169,7 +185,10 @@ export class TypedProducer<Input> implements AsyncDisposable {
   }
 }
 
-async function encode<Input>(codec: Codec<Input, unknown>, value: Input): Promise<Uint8Array> {
+export async function encode<Input>(
+  codec: Codec<Input, unknown>,
+  value: Input,
+): Promise<Uint8Array> {
   try {
     return await codec.encode(value);
   } catch (cause) {

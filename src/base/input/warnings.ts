@@ -1,0 +1,70 @@
+import { warningsMax } from "../limits.ts";
+import { nearest } from "./nearest.ts";
+import { unknownOptions } from "./unknown-options.ts";
+
+const FIELDS: readonly string[] = ["value", "key", "headers", "timestampMs"];
+/** A program that appends a record which it has read does not expect these to be kept. */
+const FIELDS_OF_READ: readonly string[] = ["offset", "term", "topic", "partition", "isValid"];
+
+/**
+ * Warnings about input that is ignored. Such input is no error, because released versions accepted it.
+ * Each warning is emitted once.
+ */
+export class Warnings {
+  readonly #emit: (text: string) => void;
+  readonly #emitted = new Set<string>();
+
+  constructor(emit: (text: string) => void) {
+    this.#emit = emit;
+  }
+
+  /** `key` identifies the warning if its text can vary. */
+  once(text: string, key: string = text): void {
+    if (!this.#isNew(key)) return;
+    this.#emitted.add(key);
+    this.#emit(text);
+  }
+
+  /** `call` starts the message, for example `connect()`. Valid options cost no allocation. */
+  ofOptions(call: string, options: object, known: Readonly<Record<string, true>>): void {
+    for (const name in options) {
+      if (known[name] === true || !this.#isNew(`${call} ${name}`)) continue;
+      const value = (options as Record<string, unknown>)[name];
+      const problem =
+        Object.hasOwn(options, name) && unknownOptions(call, { [name]: value }, known);
+      if (typeof problem !== "string") continue;
+      const hint = didYouMean(name, Object.keys(known));
+      this.once(`${problem}. The option is ignored.${hint}`, `${call} ${name}`);
+    }
+  }
+
+  /** `topicCall` is the call that selects a topic, for example `client.topic`. */
+  ofFields(record: unknown, topicCall: string): void {
+    if (typeof record !== "object" || Array.isArray(record) || ArrayBuffer.isView(record)) return;
+    for (const name in record) {
+      if (name === "value" || name === "key" || name === "headers" || name === "timestampMs")
+        continue;
+      this.#ofField(record as Record<string, unknown>, name, topicCall);
+    }
+  }
+
+  #ofField(record: Record<string, unknown>, name: string, topicCall: string): void {
+    const isRead = "offset" in record && "timestampMs" in record && FIELDS_OF_READ.includes(name);
+    if (isRead || record[name] === undefined || !this.#isNew(`field ${name}`)) return;
+    if (!Object.hasOwn(record, name)) return;
+    let advice = `. Its fields are ${FIELDS.join(", ")}.${didYouMean(name, FIELDS)}`;
+    if (name === "topic") advice = `: use ${topicCall}(name)`;
+    if (name === "partition") advice = `: use ${topicCall}(name, { partition })`;
+    this.once(`the field ${JSON.stringify(name)} of a record is ignored${advice}`, `field ${name}`);
+  }
+
+  #isNew(key: string): boolean {
+    return this.#emitted.size < warningsMax && !this.#emitted.has(key);
+  }
+}
+
+/** A sentence with a leading space; empty if no known word is similar. */
+function didYouMean(word: string, known: Iterable<string>): string {
+  const similar = nearest(word, known);
+  return similar === undefined ? "" : ` Did you mean "${similar}"?`;
+}

@@ -1,0 +1,151 @@
+import {
+  type BatchAnswer,
+  type LogMethodName,
+  partitionKey,
+  type RequestedTopic,
+} from "../api/index.ts";
+import { ProglogError, Semaphore } from "../base/index.ts";
+import { checkSignal } from "./abort.ts";
+import { withinLimit } from "./call-limit.ts";
+import { type CallOptions, Connection } from "./connection/connection.ts";
+import * as limits from "./limits.ts";
+import type { ConnectOptions } from "./options.ts";
+import { ProduceGroups } from "./produce/produce-groups.ts";
+import { DEFAULT_RETRY, FOLLOW_RETRY, RetryBudget, retrying, type RetryPolicy } from "./retry.ts";
+import { PartitionCounts } from "./topics/partition-counts.ts";
+import { UnnamedPartitions } from "./topics/unnamed-partitions.ts";
+
+interface AttemptOptions extends CallOptions {
+  readonly isRepeatable: (error: ProglogError) => boolean;
+  /** Limits how many calls run at once. */
+  readonly turns: Semaphore;
+}
+
+/** What all topics of a client share. */
+export class Calls {
+  readonly connection: Connection;
+  readonly timeoutMs: number;
+  readonly retry: RetryPolicy;
+  readonly followRetry: RetryPolicy;
+  readonly groups: ProduceGroups;
+  readonly counts: PartitionCounts;
+  readonly unnamed: UnnamedPartitions;
+  /** Separate limits, so that unanswered appends do not delay reads. */
+  readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
+  readonly reads: Semaphore = new Semaphore(limits.clientCallsMax);
+  readonly #budget = new RetryBudget();
+  /** The ends of the partitions that this client has written to. */
+  readonly #ownEnds = new Map<string, OwnEnd>();
+
+  constructor(address: string, options: ConnectOptions) {
+    checkTimeout(options.timeoutMs);
+    this.connection = new Connection(address, options);
+    this.groups = new ProduceGroups(this.connection);
+    this.counts = new PartitionCounts(this);
+    this.unnamed = new UnnamedPartitions(this.connection, this.counts);
+    this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, limits.timerMsMax);
+    this.retry = options.retry ?? DEFAULT_RETRY;
+    this.followRetry = options.retry ?? FOLLOW_RETRY;
+  }
+
+  /** A call that only reads. */
+  read<T>(
+    name: LogMethodName,
+    request: Buffer,
+    decode: (bytes: Uint8Array) => T,
+    { signal }: CallOptions,
+  ): Promise<T> {
+    return this.reading(signal, (timeoutMs) =>
+      this.connection.unary(name, request, decode, { signal, timeoutMs }),
+    );
+  }
+
+  /** Repeats a call that only reads. */
+  reading<T>(signal: AbortSignal | undefined, call: (timeoutMs: number) => Promise<T>): Promise<T> {
+    return this.attempts({ signal, isRepeatable: isRetryable, turns: this.reads }, call);
+  }
+
+  attempts<T>(
+    { signal, isRepeatable, turns }: AttemptOptions,
+    call: (timeoutMs: number) => Promise<T>,
+  ): Promise<T> {
+    checkSignal(signal);
+    const deadlineMs = performance.now() + this.timeoutMs;
+    const [policy, budget] = [this.retry, this.#budget];
+    // A call that may be repeated has a shorter time limit for each attempt, so that an
+    // unresponsive server does not use up the whole time.
+    const attemptMsMax = isRepeatable === isRetryable ? limits.attemptTimeoutMs : Infinity;
+    const attempt = (): Promise<T> => {
+      const timeoutMs = Math.min(deadlineMs - performance.now(), attemptMsMax);
+      if (timeoutMs <= 0) throw timedOutInQueue();
+      return call(timeoutMs);
+    };
+    return retrying({ policy, budget, isRepeatable, deadlineMs, signal }, () =>
+      withinLimit(turns, signal, attempt),
+    );
+  }
+
+  acknowledged(
+    target: RequestedTopic,
+    {
+      baseOffset,
+      recordCount,
+      topicEpoch,
+    }: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
+  ): void {
+    this.counts.sawEpoch(target.log, topicEpoch);
+    const key = partitionKey(target);
+    const known = this.ownEnd(target);
+    const end = laterEnd(known, { next: baseOffset + recordCount, topicEpoch });
+    // The oldest are forgotten first. The last used ones matter for reading what was just written.
+    this.#ownEnds.delete(key);
+    this.#ownEnds.set(key, end);
+    if (this.#ownEnds.size <= limits.clientPartitionsMax) return;
+    for (const [oldest] of this.#ownEnds) {
+      this.#ownEnds.delete(oldest);
+      return;
+    }
+  }
+
+  ownEnd(target: RequestedTopic): OwnEnd {
+    return this.#ownEnds.get(partitionKey(target)) ?? NOTHING_WRITTEN;
+  }
+}
+
+/** How far a client has written to a partition. */
+export interface OwnEnd {
+  /** One past the highest acknowledged offset; 0: none. */
+  readonly next: number;
+  /** A topic that was created again has a higher epoch, and its offsets begin at 0. */
+  readonly topicEpoch?: number | undefined;
+}
+
+const NOTHING_WRITTEN: OwnEnd = { next: 0 };
+
+/** Answers can arrive in another order than that of their records. */
+function laterEnd(a: OwnEnd, b: OwnEnd): OwnEnd {
+  const { topicEpoch: epochOfA = 0 } = a;
+  const { topicEpoch: epochOfB = 0 } = b;
+  if (epochOfA === epochOfB) return a.next > b.next ? a : b;
+  return epochOfA > epochOfB ? a : b;
+}
+
+function checkTimeout(timeoutMs: number | undefined): void {
+  if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;
+  const message = `timeoutMs must be a number of milliseconds from 0 on, not ${String(timeoutMs)}`;
+  throw new ProglogError("INVALID_ARGUMENT", message);
+}
+
+function timedOutInQueue(): ProglogError {
+  const message = "the time limit passed while earlier calls of this client were running";
+  return new ProglogError("DEADLINE_EXCEEDED", message, { notAppended: true });
+}
+
+function isRetryable(error: ProglogError): boolean {
+  return error.retryable;
+}
+
+/** Whether an append may be repeated: it certainly appended nothing. */
+export function isNotAppended(error: ProglogError): boolean {
+  return error.retryable && error.notAppended;
+}

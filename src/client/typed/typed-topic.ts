@@ -1,0 +1,68 @@
+import { closable, type ClosableStream } from "../../base/index.ts";
+import type { CallOptions } from "../connection/connection.ts";
+import type { TopicStream } from "../consume/topic-stream.ts";
+import type { TopicRecordsOptions } from "../options.ts";
+import type { TopicAck } from "../produce/pending-batch.ts";
+import type { ProducerOptions } from "../produce/producer.ts";
+import type { TopicProduceAnswer, WholeTopic } from "../topics/whole-topic.ts";
+import type { Codec } from "./codec.ts";
+import {
+  decoded,
+  encode,
+  type RecordMeta,
+  TypedProducer,
+  type TypedRecord,
+  validOnes,
+  type ValidRecord,
+  type ValuesOptions,
+} from "./typed-log.ts";
+
+export type TypedTopicStream<T> = ClosableStream<T> & Pick<TopicStream, "position">;
+
+/** A whole topic with values of one type. Its methods are those of `TypedLog`. */
+export class TypedTopic<Input, Output = Input> {
+  readonly #topic: WholeTopic;
+  readonly #codec: Codec<Input, Output>;
+
+  /** @private Made by `WholeTopic.typed`. */
+  constructor(topic: WholeTopic, codec: Codec<Input, Output>) {
+    this.#topic = topic;
+    this.#codec = codec;
+  }
+
+  async produce(
+    value: Input,
+    options: RecordMeta<string | Uint8Array> & CallOptions = {},
+  ): Promise<TopicProduceAnswer> {
+    const { key, headers, timestampMs, ...rest } = options;
+    const bytes = await encode(this.#codec, value);
+    return this.#topic.produce({ value: bytes, key, headers, timestampMs }, rest);
+  }
+
+  producer(options: ProducerOptions = {}): TypedProducer<Input, TopicAck> {
+    return new TypedProducer(this.#topic.producer(options), this.#codec);
+  }
+
+  records(options: TopicRecordsOptions = {}): TypedTopicStream<TypedRecord<Output>> {
+    const records = this.#topic.records(options);
+    return withPosition(decoded(this.#codec, records), records);
+  }
+
+  values(
+    options: TopicRecordsOptions & Pick<ValuesOptions, "onInvalid">,
+  ): TypedTopicStream<ValidRecord<Output>> {
+    const { onInvalid, ...range } = options;
+    const records = this.#topic.records(range);
+    return withPosition(validOnes(decoded(this.#codec, records), onInvalid), records);
+  }
+}
+
+function withPosition<T>(
+  generator: AsyncGenerator<T, void, undefined>,
+  records: TopicStream,
+): TypedTopicStream<T> {
+  const stream = closable(generator, () => records.return());
+  return Object.defineProperty(stream, "position", {
+    get: () => records.position,
+  }) as TypedTopicStream<T>;
+}
