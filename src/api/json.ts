@@ -1,5 +1,5 @@
 import { isUtf8 } from "node:buffer";
-import { isError, ProglogError } from "../base/index.ts";
+import { isError, nearest, ProglogError } from "../base/index.ts";
 import * as limits from "./limits.ts";
 
 const QUOTE = 0x22;
@@ -218,10 +218,31 @@ export function refuseUnknownFields(
 ): void {
   for (const field of Object.keys(object)) {
     if (known.has(field)) continue;
-    throw invalid(
-      `${name} has the unknown field ${quote(field)}; the fields are ${[...known].join(", ")}`,
-    );
+    const fields = [...known].join(", ");
+    throw invalid(`${unknownField(name, field, known)}; the fields are ${fields}`);
   }
+}
+
+/**
+ * For requests that earlier releases accepted with unknown fields: adds a sentence for each to
+ * `warnings`, up to `limits.jsonWarningsMax`.
+ */
+export function reportUnknownFields(
+  object: JsonObject,
+  known: ReadonlySet<string>,
+  name: string,
+  warnings: string[],
+): void {
+  for (const field of Object.keys(object)) {
+    if (warnings.length >= limits.jsonWarningsMax) return;
+    if (!known.has(field)) warnings.push(`${unknownField(name, field, known)}; it is ignored`);
+  }
+}
+
+function unknownField(name: string, field: string, known: ReadonlySet<string>): string {
+  const meant = nearest(field, known);
+  const hint = meant === undefined ? "" : ` (did you mean "${meant}"?)`;
+  return `${name} has the unknown field ${quote(field)}${hint}`;
 }
 
 /**

@@ -10,6 +10,8 @@ export const produceGroupMax = 512;
 export const jsonDepthMax = 16;
 /** Brackets and commas of one record in JSON. Each header has at most five. */
 export const jsonMarksMax: number = 5 * recordHeadersMax + 100;
+/** Ignored fields that one answer names. */
+export const jsonWarningsMax = 10;
 /** The same text after gRPC has encoded it for a header. */
 export const errorHeaderCharsMax = 1_536;
 

@@ -1,7 +1,8 @@
 import { isUtf8 } from "node:buffer";
 import { VarintReader } from "../base/index.ts";
-import type { RecordCursor } from "../base/index.ts";
+import type { RecordCursor, TopicPartition } from "../base/index.ts";
 import * as limits from "./limits.ts";
+import { startOfJson } from "./record-json.ts";
 
 type Pieces = Generator<string, void, undefined>;
 
@@ -17,12 +18,16 @@ const CONTINUATIONS_MAX = 3;
  * The result holds only positions. It calls `bytes` whenever it needs `cursor.bytes`, so that the
  * caller can free them between two pieces, and decompress them again.
  */
-export function recordToJsonPieces(cursor: RecordCursor, bytes: () => Uint8Array): Pieces {
+export function recordToJsonPieces(
+  cursor: RecordCursor,
+  bytes: () => Uint8Array,
+  source?: TopicPartition,
+): Pieces {
   const { offset, timestampMs, keyStart, keyEnd, valueStart, valueEnd } = cursor;
   const { headersStart, headerCount } = cursor;
   const fields = new Fields(bytes);
   function* parts(): Pieces {
-    yield `{"offset":${offset},"timestamp_ms":${timestampMs}`;
+    yield startOfJson(offset, timestampMs, source);
     if (keyStart >= 0) yield* fields.named("key", keyStart, keyEnd);
     yield* fields.named("value", valueStart, valueEnd);
     for (let index = 0, at = headersStart; index < headerCount; index++) {

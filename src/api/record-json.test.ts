@@ -55,7 +55,12 @@ test("an invalid record is rejected with its line", () => {
     '{"value_base64":7}',
     '{"value":"a","colour":"green"}',
     '{"value":"a","timestamp_ms":1.5}',
-    '{"value":"a","headers":{}}',
+    '{"value":"a","headers":"k"}',
+    '{"value":"a","headers":{"k":1}}',
+    '{"value":"a","headers":{"k":{}}}',
+    '{"value":"a","headers":{"\\ud83d":"v"}}',
+    '{"value":"a","partition":1}',
+    '{"value":"a","topic":"orders"}',
     '{"value":"a","headers":[{"key":"k"}]}',
     '{"value":"a","headers":[{"value":"v"}]}',
     '{"value":"a","headers":[{"key":null,"value":"v"}]}',
@@ -102,4 +107,26 @@ test("white space and byte-order marks around a record are skipped", () => {
 test("a record that was read may have a negative timestamp, and its copy gets the time of its append", () => {
   const copy = read('{"offset":4,"timestamp_ms":-1,"value":"a"}');
   assert.deepEqual([copy?.value, copy?.timestampMs], [bytes("a"), undefined]);
+});
+
+test("headers can be an object", () => {
+  assert.deepEqual(read('{"value":"a","headers":{"trace":"7","__proto__":null}}')?.headers, [
+    { key: "trace", value: bytes("7") },
+    { key: "__proto__", value: null },
+  ]);
+  const many = Object.fromEntries(Array.from({ length: 1_001 }, (_, n) => [`h${n}`, ""]));
+  assert.throws(() => read(JSON.stringify({ value: "a", headers: many })), /than 1000 headers/);
+});
+
+test("an unknown field is named with the nearest known one", () => {
+  assert.throws(() => read('{"value":"a","timestampMs":1}'), /did you mean "timestamp_ms"/);
+  assert.throws(() => read('{"value":"a","header":{}}'), /did you mean "headers"/);
+  assert.throws(() => read('{"value":"a","colour":1}'), /"colour"; the fields are/);
+});
+
+test("a record of a topic names its source, and can be appended as it was read", () => {
+  const record = { offset: 4, timestampMs: 7, key: null, value: bytes("a"), headers: [] };
+  const line = recordToJson(record, { topic: "orders", partition: 2 });
+  assert.equal(line, '{"offset":4,"timestamp_ms":7,"topic":"orders","partition":2,"value":"a"}');
+  assert.deepEqual(read(line), read(recordToJson(record)));
 });

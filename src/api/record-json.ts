@@ -4,7 +4,7 @@
  * again unchanged.
  */
 import { isUtf8 } from "node:buffer";
-import type { DecodedRecord, RecordHeader, RecordInput } from "../base/index.ts";
+import type { DecodedRecord, RecordHeader, RecordInput, TopicPartition } from "../base/index.ts";
 import { decodeBase64, encodeBase64 } from "./base64.ts";
 import {
   asObject,
@@ -15,6 +15,7 @@ import {
   isJsonSpace,
   isList,
   parseJson,
+  quote,
   refuseUnknownFields,
 } from "./json.ts";
 import type { JsonObject } from "./json.ts";
@@ -27,8 +28,10 @@ export const RECORD_FIELDS: readonly string[] = [
   "key_base64",
   "headers",
   "timestamp_ms",
-  // Accepted in a record that was read. The log assigns a new one.
+  // Accepted in a record that was read. Its copy gets new ones.
   "offset",
+  "topic",
+  "partition",
 ];
 const RECORD: ReadonlySet<string> = new Set(RECORD_FIELDS);
 const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value", "value_base64"]);
@@ -84,12 +87,23 @@ export function readRecordFields(
 ): RecordInput {
   const value = readBytes(object, "value", place);
   if (value === undefined) throw invalid(`${place} has neither "value" nor "value_base64"`);
+  if (fieldOf(object, "offset") === undefined) refuseDestination(object, place);
   return {
     value,
     key: readBytes(object, "key", place),
     headers: readHeaders(fieldOf(object, "headers"), place, headersMax),
     timestampMs: readTimestamp(object, place),
   };
+}
+
+/** In a new record, these fields would look as if they chose where it is appended. */
+function refuseDestination(object: JsonObject, place: string): void {
+  for (const name of ["topic", "partition"]) {
+    if (fieldOf(object, name) === undefined) continue;
+    throw invalid(
+      `${place} has the field "${name}", but a record cannot choose its ${name}: give it for all records, as a query parameter or an option`,
+    );
+  }
 }
 
 /**
@@ -116,7 +130,10 @@ function readBytes(object: JsonObject, name: string, place: string): Uint8Array 
     throw invalid(`${field} must be a string, not ${describe(base64)}`);
   }
   if (text === undefined || text === null) return text;
-  const field = `${place}: "${name}"`;
+  return readText(text, `${place}: "${name}"`);
+}
+
+function readText(text: unknown, field: string): Uint8Array {
   if (typeof text !== "string") {
     const remedy = typeof text === "object" ? "; write JSON as a string" : "";
     throw invalid(`${field} is a string or null, not ${describe(text)}${remedy}`);
@@ -131,14 +148,20 @@ function readHeaders(
   headersMax: number,
 ): RecordHeader[] | undefined {
   if (value === undefined) return undefined;
-  if (!isList(value)) {
-    const found = describe(value);
+  if (typeof value !== "object" || value === null) {
     throw invalid(
-      `${place}: "headers" must be a list of objects with "key" and "value", not ${found}`,
+      `${place}: "headers" must be an object, or a list of objects with "key" and "value", not ${describe(value)}`,
     );
   }
-  if (value.length > headersMax) {
+  if ((isList(value) ? value : Object.keys(value)).length > headersMax) {
     throw invalid(`${place} has more than ${headersMax} headers`);
+  }
+  if (!isList(value)) {
+    return Object.entries(value as JsonObject).map(([key, text]) => {
+      const field = `${place}: the header ${quote(key)}`;
+      refuseLoneSurrogates(key, field);
+      return { key, value: text === null ? null : readText(text, field) };
+    });
   }
   return Array.from({ length: value.length }, (_, index) => {
     const entry: unknown = value.at(index);
@@ -166,14 +189,27 @@ function refuseLoneSurrogates(text: string, field: string): void {
   throw invalid(`${field} has an unpaired surrogate: the text was cut within a character`);
 }
 
-/** A record as one line of JSON, without the line end. */
-export function recordToJson(record: DecodedRecord): string {
+/** A record as one line of JSON, without the line end. With `source`, it has `topic` and `partition`. */
+export function recordToJson(record: DecodedRecord, source?: TopicPartition): string {
   const { offset, timestampMs, key, value, headers } = record;
-  let json = `{"offset":${offset},"timestamp_ms":${timestampMs}`;
+  let json = startOfJson(offset, timestampMs, source);
   if (key !== null) json += `,${bytesToJson("key", key)}`;
   json += `,${bytesToJson("value", value)}`;
   if (headers.length > 0) json += `,"headers":[${headers.map(headerToJson).join()}]`;
   return `${json}}`;
+}
+
+/** The JSON of a record up to its key. */
+export function startOfJson(
+  offset: number,
+  timestampMs: number,
+  source: TopicPartition | undefined,
+): string {
+  const start = `{"offset":${offset},"timestamp_ms":${timestampMs}`;
+  // JSON escapes none of the characters that the name of a topic can have.
+  return source === undefined
+    ? start
+    : `${start},"topic":"${source.topic}","partition":${source.partition}`;
 }
 
 function headerToJson({ key, value }: RecordHeader): string {
