@@ -13,6 +13,7 @@ import {
   invalid,
   parseJson,
   readHeaderKey,
+  reportUnknownFields,
 } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
 import { DEFAULT_TARGET } from "../base/index.ts";
@@ -22,15 +23,34 @@ import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
 
-/** `{"record":{"value":"…"}}` → `{"offset":0}`, with any content type. */
+const BODY_FIELDS: ReadonlySet<string> = new Set(["record"]);
+/** The book's clients send `offset`, `term` and `type` too, which the log assigns. */
+const RECORD_FIELDS: ReadonlySet<string> = new Set([
+  "value",
+  "key",
+  "headers",
+  "timestamp_ms",
+  "timestampMs",
+  "offset",
+  "term",
+  "type",
+]);
+const HEADER_FIELDS: ReadonlySet<string> = new Set(["key", "value"]);
+
+/**
+ * `{"record":{"value":"…"}}` → `{"offset":0}`, with any content type. The book's server ignores
+ * unknown fields, so they are only named, in `warnings`.
+ */
 export async function produceOne(context: GatewayContext, exchange: Exchange): Promise<void> {
   readQuery(exchange.search, []);
   const body = await exchange.readBody("RECORD_TOO_LARGE");
-  const record = readBookRecord(parseJson(body, context.limits.jsonDepthMax));
+  const warnings: string[] = [];
+  const record = readBookRecord(parseJson(body, context.limits.jsonDepthMax), warnings);
   exchange.proposed = true;
   const { signal, origin, call } = exchange;
   const { baseOffset } = await context.topics.append(record, { signal, origin, span: call.span });
-  exchange.answer(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
+  if (warnings.length > 0) exchange.json(200, { offset: baseOffset, warnings });
+  else exchange.answer(200, JSON_TYPE, `{"offset":${baseOffset}}\n`);
 }
 
 /** `{"offset":0}`, or `?offset=0` → `{"record":{"value":"…","offset":0}}`. */
@@ -60,8 +80,11 @@ export async function consumeOne(context: GatewayContext, exchange: Exchange): P
   exchange.answer(200, JSON_TYPE, json);
 }
 
-function readBookRecord(body: unknown): RecordInput {
-  const record = asObject(fieldOf(asObject(body, "the body"), "record"), '"record"');
+function readBookRecord(json: unknown, warnings: string[]): RecordInput {
+  const body = asObject(json, "the body");
+  const record = asObject(fieldOf(body, "record"), '"record"');
+  reportUnknownFields(body, BODY_FIELDS, "the body", warnings);
+  reportUnknownFields(record, RECORD_FIELDS, '"record"', warnings);
   // An empty record may be `{}`. A record that has other fields but no value probably has a
   // misspelled name.
   if (Object.keys(record).length === 0) return { value: new Uint8Array() };
@@ -72,7 +95,7 @@ function readBookRecord(body: unknown): RecordInput {
   return {
     value,
     key: readBytes(record, "key", ""),
-    headers: readHeaders(fieldOf(record, "headers")),
+    headers: readHeaders(fieldOf(record, "headers"), warnings),
     timestampMs: timestamp === undefined ? undefined : asWholeNumber(timestamp, "timestamp_ms"),
   };
 }
@@ -85,12 +108,13 @@ function readBytes(object: JsonObject, name: string, place: string): Uint8Array 
   throw invalid(`${place}"${name}" must be bytes as base64, not ${describe(text)}`);
 }
 
-function readHeaders(value: unknown): RecordHeader[] | undefined {
+function readHeaders(value: unknown, warnings: string[]): RecordHeader[] | undefined {
   if (value === undefined || value === null) return undefined;
   if (!Array.isArray(value)) throw invalid(`"headers" must be a list, not ${describe(value)}`);
   return value.map((entry: unknown, index) => {
     const place = `headers[${index}]`;
     const header = asObject(entry, place);
+    reportUnknownFields(header, HEADER_FIELDS, place, warnings);
     const bytes = readBytes(header, "value", `${place}: `);
     return {
       key: readHeaderKey(header, place),

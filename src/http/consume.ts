@@ -1,16 +1,25 @@
 import { asWholeNumber, invalid } from "../api/index.ts";
 import { offsetOutOfRange } from "../base/index.ts";
-import { isBehind, offsetsSince } from "../service/index.ts";
+import { isBehind } from "../service/index.ts";
 import type { PartitionReader, PartitionTails } from "../service/index.ts";
+import { consumeTopic } from "./consume-topic.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
-import { readPosition } from "./position.ts";
+import { offsetAt, readPosition, startIn } from "./position.ts";
 import { LAST_OF_ALL, RecordStream, STREAM_TYPES } from "./stream.ts";
-import type { StreamKind } from "./stream.ts";
-import { readTopic, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
+import type { StreamKind } from "./record-formats.ts";
+import { namesAllPartitions, readTopic, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
 
-const PARAMETERS = ["offset", "from", "limit", "follow", "min_offset", ...TOPIC_PARAMETERS];
+const PARAMETERS = [
+  "offset",
+  "from",
+  "limit",
+  "follow",
+  "min_offset",
+  "event_ids",
+  ...TOPIC_PARAMETERS,
+];
 
 /**
  * `GET /v1/records?offset=&from=&limit=&follow=&min_offset=`: records from an offset on, as NDJSON,
@@ -29,6 +38,11 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
     exchange.empty(204);
     return;
   }
+  if (namesAllPartitions(query)) {
+    await consumeTopic(context, exchange, { query, kind, follow, limit, lastEventId });
+    return;
+  }
+  if (query.has("event_ids")) throw invalid('"event_ids" needs partition=all');
   const tails = await tailsIn(context, query, exchange);
   const { log } = tails;
   const resumeAt = readLastEventId(lastEventId);
@@ -61,7 +75,7 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
     context.streams.delete(closed);
   });
   stream.follow(tails, { offset, maxRecords, endOffset: follow ? undefined : log.highWatermark });
-  if (resumeAt === undefined && isFromEnd) stream.tellPlace(offset);
+  if (resumeAt === undefined && isFromEnd) stream.tellPlace(String(offset - 1));
   if (isFromEnd && maxRecords === left) stream.endsWith(LAST_OF_ALL);
   context.streams.add(stream);
   exchange.follows(stream);
@@ -93,18 +107,9 @@ function readLastEventId(header: string | string[] | undefined): number | undefi
 }
 
 async function readStart(log: PartitionReader, query: Query, exchange: Exchange): Promise<number> {
-  const offset = query.get("offset");
-  const from = query.get("from");
-  if (offset !== undefined) {
-    if (from === undefined) return asWholeNumber(offset, "offset");
-    throw invalid('"offset" and "from" are both given: give one of them');
-  }
-  const position = readPosition(from ?? "start", "from");
-  if (position === "start") return log.lowestOffset;
-  if (position === "end") return log.highWatermark;
-  if (typeof position === "number") return position;
-  const { atTimestamp, next } = await offsetsSince(log, position.getTime(), exchange.signal);
-  return atTimestamp ?? next;
+  const { name, text } = startIn(query);
+  if (name === "offset") return asWholeNumber(text, name);
+  return offsetAt(log, readPosition(text, name), exchange.signal);
 }
 
 /**

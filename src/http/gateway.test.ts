@@ -227,7 +227,10 @@ describe("the origin and host of a request", () => {
     const answer = await server.post("/", RECORD, { origin, "sec-fetch-site": "cross-site" });
     assert.equal(answer.status, 200);
     assert.equal(answer.headers["access-control-allow-origin"], origin);
-    assert.equal(answer.headers["access-control-expose-headers"], "proglog-not-appended");
+    assert.equal(
+      answer.headers["access-control-expose-headers"],
+      "proglog-not-appended, proglog-partitions",
+    );
     assert.equal(answer.headers.vary, "Origin");
     const stream = await server.get("/v1/records", { origin });
     assert.equal(stream.headers["access-control-allow-origin"], origin);

@@ -29,7 +29,7 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly metrics?: (() => string | Promise<string>) | undefined;
   /** The port for clients outside the network. Default: all clients are inside. */
   readonly external?: ExternalPort | undefined;
-  /** Answers the requests about consumer groups. Default: their paths return 404. */
+  /** Changes topics, and answers the requests about consumer groups. Default: their paths return 404. */
   readonly control?: ClusterControl | undefined;
   readonly observer?: Observer;
   /** Receives every request. */

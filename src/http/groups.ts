@@ -9,7 +9,7 @@ import {
   refuseUnknownFields,
 } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { ALL_PARTITIONS, ProglogError } from "../base/index.ts";
 import type { ClusterControl } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
@@ -90,7 +90,9 @@ export async function resetGroup(context: GatewayContext, exchange: Exchange): P
     group: textIn(body, "group"),
     topic: textIn(body, "topic"),
     partition:
-      partition === undefined ? undefined : asWholeNumber(partition, "partition", UINT32_MAX),
+      partition === undefined || partition === ALL_PARTITIONS
+        ? undefined
+        : asWholeNumber(partition, "partition", UINT32_MAX),
     to: to === "none" ? ("none" as const) : readPosition(to, "to"),
   };
   // From now on, only the control knows whether something was changed.

@@ -24,3 +24,8 @@ export const httpLingerBytesMax: number = 64 * MiB;
 export const httpRecordsMax = 10_000;
 /** Requests that an HTTP/1.1 connection may send before it reads the answers. */
 export const httpRequestsAheadMax = 1_000;
+/**
+ * Partitions of a stream whose event ids have an offset for each. Every event repeats them, and the
+ * client sends the last id in a header: at most 2.2 KB, which proxies accept.
+ */
+export const eventIdPartitionsMax = 128;

@@ -87,7 +87,7 @@ const resetGroupRequest = {
   properties: {
     group: { type: "string" },
     topic: { type: "string" },
-    partition: { description: "Default: all partitions of the topic.", ...ref("WholeNumber") },
+    partition: { description: "Default: `all`.", oneOf: [ref("WholeNumber"), { const: "all" }] },
     to: {
       description:
         "`start`, `end`, an offset, or a time such as 2026-01-31T12:00:00Z. `none` deletes the offsets.",

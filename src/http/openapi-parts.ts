@@ -55,6 +55,8 @@ interface Operation {
   readonly requestBody?: Json;
   /** The content of status 200. */
   readonly content: Json;
+  /** The headers of status 200. */
+  readonly headers?: Json;
   /** The description of status 204, if the operation has one. */
   readonly noContent?: string;
   readonly errors?: Readonly<Record<string, string>>;
@@ -62,7 +64,7 @@ interface Operation {
 }
 
 export function operation(operationId: string, parts: Operation): Json {
-  const { tag, summary, description, parameters, requestBody, content } = parts;
+  const { tag, summary, description, parameters, requestBody, content, headers } = parts;
   return {
     operationId,
     tags: [tag],
@@ -71,7 +73,7 @@ export function operation(operationId: string, parts: Operation): Json {
     ...(parameters === undefined ? {} : { parameters }),
     ...(requestBody === undefined ? {} : { requestBody }),
     responses: {
-      200: { description: "OK", content },
+      200: { description: "OK", content, ...(headers === undefined ? {} : { headers }) },
       ...(parts.noContent === undefined ? {} : { 204: { description: parts.noContent } }),
       ...errors(parts.errors ?? {}, parts.errorHeaders),
     },

@@ -6,6 +6,8 @@ import * as limits from "./limits.ts";
 import { GROUP_PATHS, GROUP_SCHEMAS } from "./openapi-groups.ts";
 import { inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
 import type { Json } from "./openapi-parts.ts";
+import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./openapi-topics.ts";
+import { PARTITIONS_HEADER } from "./origin.ts";
 
 /* The shapes of requests and answers, as JSON Schema 2020-12. */
 
@@ -51,7 +53,16 @@ const header = {
 const recordProperties = {
   ...valueFields,
   ...keyFields,
-  headers: { type: "array", maxItems: limits.recordHeadersMax, items: ref("Header") },
+  headers: {
+    oneOf: [
+      { type: "array", maxItems: limits.recordHeadersMax, items: ref("Header") },
+      {
+        type: "object",
+        maxProperties: limits.recordHeadersMax,
+        additionalProperties: { type: ["string", "null"] },
+      },
+    ],
+  },
   timestamp_ms: {
     description: "Milliseconds since 1970. Absent or 0: the server's clock.",
     ...ref("WholeNumber"),
@@ -61,6 +72,8 @@ const recordProperties = {
       "Ignored: the log assigns a new offset. It is accepted so that a record can be appended as it was read.",
     ...ref("Offset"),
   },
+  topic: { type: "string", description: "Ignored, and accepted only together with `offset`." },
+  partition: { description: "Ignored, and accepted only together with `offset`.", ...WHOLE },
 } as const;
 
 const conditions = {
@@ -117,6 +130,11 @@ const produceResponse = {
   required: ["offsets"],
   properties: {
     offsets: { type: "array", items: ref("Offset"), description: "In the order of the records." },
+    partitions: {
+      type: "array",
+      items: WHOLE,
+      description: "With `partition=all`: in the same order.",
+    },
     duplicate: {
       type: "boolean",
       description:
@@ -134,6 +152,8 @@ const record = {
   properties: {
     offset: ref("Offset"),
     timestamp_ms: { type: "integer", description: "Milliseconds since 1970." },
+    topic: { type: "string", description: "Absent for `default`, except with `partition=all`." },
+    partition: WHOLE,
     ...keyFields,
     ...valueFields,
     headers: { type: "array", items: ref("Header") },
@@ -237,6 +257,20 @@ const offsets = {
   },
 };
 
+const topicOffsets = {
+  type: "object",
+  required: ["partitions"],
+  properties: {
+    partitions: {
+      type: "array",
+      items: {
+        allOf: [ref("Offsets"), { required: ["partition"], properties: { partition: WHOLE } }],
+      },
+    },
+    topic_epoch: topicEpoch,
+  },
+};
+
 const error = {
   type: "object",
   required: ["error"],
@@ -254,34 +288,6 @@ const error = {
         },
       },
     },
-  },
-};
-
-const topics = {
-  type: "object",
-  required: ["topics", "more"],
-  properties: {
-    topics: {
-      type: "array",
-      items: {
-        type: "object",
-        required: ["name", "id", "settings", "partitions"],
-        properties: {
-          name: { type: "string" },
-          id: { type: "string", format: "uuid" },
-          settings: { type: "object", additionalProperties: { type: "string" } },
-          partitions: {
-            type: "array",
-            items: {
-              type: "object",
-              required: ["lowest", "next", "size_bytes"],
-              properties: { lowest: ref("Offset"), next: ref("Offset"), size_bytes: ref("Offset") },
-            },
-          },
-        },
-      },
-    },
-    more: { type: "boolean", description: "There are more topics after the last one." },
   },
 };
 
@@ -307,7 +313,15 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   BookProduceResponse: {
     type: "object",
     required: ["offset"],
-    properties: { offset: ref("Offset") },
+    properties: {
+      offset: ref("Offset"),
+      warnings: {
+        type: "array",
+        maxItems: limits.jsonWarningsMax,
+        items: { type: "string" },
+        description: "The fields of the request that were ignored.",
+      },
+    },
   },
   Error: error,
   Header: header,
@@ -321,8 +335,9 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   Server: server,
   Servers: servers,
   Status: status,
-  Topics: topics,
+  TopicOffsets: topicOffsets,
   WholeNumber: wholeNumber,
+  ...TOPIC_SCHEMAS,
   ...GROUP_SCHEMAS,
 };
 
@@ -339,8 +354,21 @@ const APPEND_ERRORS = {
 
 const TOPIC = [
   inQuery("topic", "The topic. Default: `default`.", { type: "string" }),
-  inQuery("partition", "The partition of `topic`. Default: 0.", ref("Offset")),
+  inQuery("partition", "The partition of `topic`, or `all`. Default: 0.", {
+    oneOf: [WHOLE, { const: "all" }],
+  }),
 ];
+
+const OTHER_PARTITIONS: Json = {
+  [PARTITIONS_HEADER]: {
+    description:
+      "The number of partitions, if the topic has several and the request has named none.",
+    schema: WHOLE,
+  },
+};
+
+/** One offset; with `partition=all`, one for each partition. */
+const OFFSET_LIST = { type: "string", pattern: "^-?[0-9]+(\\.-?[0-9]+)*$" };
 
 /** Of requests that read. */
 const TOPIC_TO_READ = [
@@ -355,6 +383,9 @@ const TOPIC_TO_READ = [
     "The topic with this epoch, or a later one with its name. `min_offset` does not apply to a later one.",
     ref("Offset"),
   ),
+  inQuery("linearizable", "First get everything that was acknowledged before the request.", {
+    type: "boolean",
+  }),
 ];
 
 const produceOne = operation("produceOne", {
@@ -383,7 +414,8 @@ const produceRecords = operation("produceRecords", {
   description: [
     "The records of one request are one batch: they get consecutive offsets in their order, and",
     "either all of them are appended or none. In NDJSON each line is a record, and the conditions",
-    "are query parameters.",
+    "are query parameters. With `partition=all`, the key of each record chooses its partition as in",
+    "Kafka's Java client; the append is still all or nothing, and can have no conditions.",
   ].join(" "),
   parameters: [
     ...TOPIC,
@@ -411,6 +443,7 @@ const produceRecords = operation("produceRecords", {
     },
   },
   content: json("ProduceResponse"),
+  headers: OTHER_PARTITIONS,
   errors: APPEND_ERRORS,
   errorHeaders: NOT_APPENDED,
 });
@@ -424,10 +457,12 @@ const consumeRecords = operation("consumeRecords", {
     "`failure` if a retry cannot succeed. With `from=end`, events begin with an id without data, so that",
     "an `EventSource` that reconnects before its first record continues at the same offset. By default",
     "NDJSON ends at the last committed record, and events continue with new records; see `follow`.",
+    "With `partition=all`, `offset`, `min_offset` and ids have one offset for each partition, joined by",
+    "dots, and an id has the next offsets to read.",
   ].join(" "),
   parameters: [
     ...TOPIC_TO_READ,
-    inQuery("offset", "The first offset. Default: the start of the log.", ref("Offset")),
+    inQuery("offset", "The first offset. Default: the start of the log.", OFFSET_LIST),
     inQuery("from", "`start`, `end`, an offset, or a time such as 2026-01-31T12:00:00Z.", {
       type: "string",
     }),
@@ -436,7 +471,12 @@ const consumeRecords = operation("consumeRecords", {
     inQuery(
       "min_offset",
       "Wait until this server has the record at this offset. Use it to read your own writes from a server that may be behind.",
-      ref("Offset"),
+      OFFSET_LIST,
+    ),
+    inQuery(
+      "event_ids",
+      `With \`partition=all\`. False: events have no ids, which is required above ${limits.eventIdPartitionsMax} partitions.`,
+      { type: "boolean" },
     ),
     {
       name: "Last-Event-ID",
@@ -444,13 +484,14 @@ const consumeRecords = operation("consumeRecords", {
       required: false,
       description:
         "Events only. The id of the last received event: an offset, or -1 for the position before the first record. It overrides `offset` and `from`.",
-      schema: { type: "integer", minimum: -1 },
+      schema: OFFSET_LIST,
     },
   ],
   content: {
     "application/x-ndjson": { schema: ref("Record") },
     "text/event-stream": { schema: { type: "string" } },
   },
+  headers: OTHER_PARTITIONS,
   noContent: "Events only. The client has received all records up to `limit`.",
   errors: { ...READ_ERRORS, 429: "Too many streams follow the log." },
 });
@@ -468,21 +509,9 @@ const getOffsets = operation("getOffsets", {
     ...TOPIC_TO_READ,
     inQuery("timestamp_ms", "Milliseconds since 1970.", ref("Offset")),
   ],
-  content: json("Offsets"),
+  content: { "application/json": { schema: { oneOf: [ref("Offsets"), ref("TopicOffsets")] } } },
+  headers: OTHER_PARTITIONS,
   errors: { 404: "There is no such topic." },
-});
-
-const getTopics = operation("getTopics", {
-  tag: "Records",
-  summary: "List the topics that the caller may use, except `default`, by name",
-  parameters: [
-    inQuery("prefix", "Only topics whose names begin with this.", { type: "string" }),
-    inQuery("after", "Only topics whose names come after this one, to continue a list.", {
-      type: "string",
-    }),
-    inQuery("limit", "At most this number of topics.", ref("Offset")),
-  ],
-  content: json("Topics"),
 });
 
 const getHealth = operation("getHealth", {
@@ -517,7 +546,7 @@ export const OPENAPI: Json = {
     version: "1.0.0",
     summary: "A distributed commit log over HTTP",
     description: [
-      "One durable, totally ordered, append-only log. Offsets are numbers up to 2^53−1 and are",
+      "Durable topics, with an order in each partition. Offsets are numbers up to 2^53−1 and are",
       "accepted as decimal strings too. Every error has the form of `Error`. If a failed append has the",
       "header `proglog-not-appended: 1`, the records are not in the log; otherwise the outcome is unknown.",
     ].join(" "),
@@ -527,6 +556,7 @@ export const OPENAPI: Json = {
   security: [],
   tags: [
     { name: "Records", description: "Append and read records." },
+    { name: "Topics", description: "Create, change and delete topics." },
     { name: "Cluster", description: "The servers of the cluster." },
     { name: "Consumer groups", description: "The groups of Kafka clients." },
     { name: "Operations", description: "Health and metrics." },
@@ -536,7 +566,7 @@ export const OPENAPI: Json = {
     "/v1/records": { get: consumeRecords, post: produceRecords },
     "/v1/servers": { get: getServers },
     "/v1/offsets": { get: getOffsets },
-    "/v1/topics": { get: getTopics },
+    ...TOPIC_PATHS,
     ...GROUP_PATHS,
     "/healthz": { get: getHealth },
     "/readyz": { get: getReadiness },

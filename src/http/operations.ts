@@ -2,11 +2,12 @@
 import { asWholeNumber } from "../api/index.ts";
 import { ProglogError, topicEpochOf } from "../base/index.ts";
 import { offsetsSince, serversFrom } from "../service/index.ts";
+import type { PartitionReader } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
 import { OPENAPI } from "./openapi.ts";
-import { tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
+import { namesAllPartitions, partitionsIn, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
 
 const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 const NOT_CACHED = { "cache-control": "no-store" };
@@ -32,17 +33,23 @@ export function getServers({ topics, external }: GatewayContext, exchange: Excha
 
 export async function getOffsets(context: GatewayContext, exchange: Exchange): Promise<void> {
   const query = readQuery(exchange.search, ["timestamp_ms", ...TOPIC_PARAMETERS]);
-  const { log } = await tailsIn(context, query, exchange);
   const timestamp = query.get("timestamp_ms");
-  const topicEpoch = topicEpochOf(log.topicId);
-  const epoch = topicEpoch === undefined ? {} : { topic_epoch: topicEpoch };
-  if (timestamp === undefined) {
-    exchange.json(200, { lowest: log.lowestOffset, next: log.highWatermark, ...epoch });
+  const offsetsOf = async (log: PartitionReader): Promise<object> => {
+    if (timestamp === undefined) return { lowest: log.lowestOffset, next: log.highWatermark };
+    const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
+    const { lowest, next, atTimestamp } = await offsetsSince(log, timestampMs, exchange.signal);
+    return { lowest, next, at_timestamp: atTimestamp ?? null };
+  };
+  if (!namesAllPartitions(query)) {
+    const { log } = await tailsIn(context, query, exchange);
+    exchange.json(200, { ...(await offsetsOf(log)), topic_epoch: topicEpochOf(log.topicId) });
     return;
   }
-  const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
-  const { lowest, next, atTimestamp } = await offsetsSince(log, timestampMs, exchange.signal);
-  exchange.json(200, { lowest, next, at_timestamp: atTimestamp ?? null, ...epoch });
+  const logs = await partitionsIn(context, query, exchange);
+  const partitions: object[] = [];
+  for (const log of logs) partitions.push({ partition: log.partition, ...(await offsetsOf(log)) });
+  const { topicId } = logs[0] as PartitionReader;
+  exchange.json(200, { partitions, topic_epoch: topicEpochOf(topicId) });
 }
 
 /** Succeeds whenever the process answers. */

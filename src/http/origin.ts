@@ -1,5 +1,5 @@
 import type { IncomingMessage } from "node:http";
-import { invalid, quote } from "../api/index.ts";
+import { invalid, NOT_APPENDED_HEADER, quote } from "../api/index.ts";
 import { ProglogError } from "../base/index.ts";
 
 export interface OriginOptions {
@@ -17,6 +17,9 @@ const LOOPBACK_NAMES: ReadonlySet<string> = new Set(["localhost", "127.0.0.1", "
 const HOST = /^(\[[0-9a-f:.]+\]|[^\s:/?#@[\]\\]+)(?::\d{1,5})?$/i;
 const CORS_METHODS = "GET, HEAD, POST, OPTIONS";
 const CORS_REQUEST_HEADERS = "content-type, last-event-id, authorization, traceparent, tracestate";
+/** In answers about partition 0 of several that no request has named: the number of partitions. */
+export const PARTITIONS_HEADER = "proglog-partitions";
+const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}`;
 const PREFLIGHT_SECONDS = "600";
 
 export type Headers = Readonly<Record<string, string>>;
@@ -69,7 +72,7 @@ export class OriginCheck {
       "access-control-allow-origin": origin,
       // Cookies and client certificates are allowed only for origins that the operator has named.
       ...(isNamed ? { "access-control-allow-credentials": "true" } : undefined),
-      "access-control-expose-headers": "proglog-not-appended",
+      "access-control-expose-headers": EXPOSED_HEADERS,
       vary: "Origin",
     };
   }

@@ -12,14 +12,31 @@ import {
   startOfRecord,
 } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
-import { assert, BatchBuilder, ProglogError } from "../base/index.ts";
-import type { AppendAnswer, AppendTarget, ProducerStamp, RecordInput } from "../base/index.ts";
-import { appendRecord } from "../service/index.ts";
+import {
+  assert,
+  BATCH_OVERHEAD_BYTES,
+  BatchBuilder,
+  ProglogError,
+  recordSize,
+} from "../base/index.ts";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  AppendTarget,
+  ProducerStamp,
+  RecordInput,
+} from "../base/index.ts";
+import { appendRecord, partitionerOf } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
 import { parseJsonParts, SharedLoop } from "./json-parts.ts";
-import { TARGET_PARAMETERS, targetIn } from "./topics.ts";
+import {
+  namesAllPartitions,
+  TARGET_PARAMETERS,
+  targetIn,
+  tellOfOtherPartitions,
+} from "./topics.ts";
 
 /**
  * The conditions of an append. JSON has them in the body, NDJSON in the query, because its lines
@@ -36,6 +53,8 @@ interface ProduceRequest extends Conditions {
 }
 
 const NEWLINE = 0x0a;
+/** The objects of one batch while it is built and appended. An estimate. */
+const BATCH_OBJECTS_BYTES = 512;
 const SEQUENCE_MAX = 2 ** 31 - 1;
 const EPOCH_MAX = 2 ** 15 - 1;
 const NDJSON_TYPE = /^application\/(x-ndjson|ndjson|jsonl|x-jsonlines)\s*(;|$)/i;
@@ -51,7 +70,8 @@ const NDJSON_PARAMETERS: readonly string[] = [
 
 /**
  * `POST /v1/records` → `{"offsets":[…]}`. The records of one request are one batch: they get
- * consecutive offsets in their order, and either all of them are appended or none.
+ * consecutive offsets in their order, and either all of them are appended or none. With
+ * `partition=all`, the answer also has the `partitions` of the records.
  */
 export async function produceRecords(context: GatewayContext, exchange: Exchange): Promise<void> {
   const isNdjson = NDJSON_TYPE.test(exchange.request.headers["content-type"] ?? "");
@@ -72,7 +92,12 @@ export async function produceRecords(context: GatewayContext, exchange: Exchange
   if (request.count > recordsMax) {
     throw new ProglogError("BATCH_TOO_LARGE", `the request has more than ${recordsMax} records`);
   }
+  if (namesAllPartitions(query)) {
+    await appendByKey(context, exchange, request, to);
+    return;
+  }
   const answer = await append(context, exchange, request, to);
+  tellOfOtherPartitions(context, query, exchange);
   const count = request.count === 1 ? 1 : answer.recordCount;
   const offsets = Array.from({ length: count }, (_, index) => answer.baseOffset + index);
   const duplicate = answer.duplicate ? ',"duplicate":true' : "";
@@ -112,15 +137,73 @@ async function append(
   const nowMs = clock.now();
   const loop = new SharedLoop(clock);
   for (let index = 0; index < count; index++) {
-    if (!builder.add(request.recordAt(index), nowMs)) {
-      throw new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one batch");
-    }
+    if (!builder.add(request.recordAt(index), nowMs)) throw noRoomInBatch();
     if (loop.isOver) await loop.next();
   }
   signal.throwIfAborted();
   const batch = builder.finish({ stamp });
   exchange.proposed = true;
   return topics.appendBatch(batch, { to, expectedOffset, signal, span, origin });
+}
+
+/** `partition=all`: one batch for each partition that gets records, and all of them are appended or none. */
+async function appendByKey(
+  { topics, clock }: GatewayContext,
+  exchange: Exchange,
+  request: ProduceRequest,
+  to: AppendTarget,
+): Promise<void> {
+  if (request.expectedOffset !== undefined || request.stamp !== undefined) {
+    const name = request.stamp === undefined ? "expected_offset" : "producer";
+    throw invalid(`"${name}" applies to one partition: give its number instead of partition=all`);
+  }
+  const { signal, origin } = exchange;
+  const { span } = exchange.call;
+  const partitionOf = await partitionerOf(topics, to, signal);
+  const builders = new Map<number, BatchBuilder>();
+  const partitions: number[] = [];
+  /** The position of each record in its batch. */
+  const deltas: number[] = [];
+  const nowMs = clock.now();
+  const loop = new SharedLoop(clock);
+  for (let index = 0; index < request.count; index++) {
+    const record = request.recordAt(index);
+    const partition = partitionOf(record.key);
+    let builder = builders.get(partition);
+    if (builder === undefined) {
+      builder = new BatchBuilder({ capacityBytes: BATCH_OVERHEAD_BYTES + recordSize(record) });
+      builders.set(partition, builder);
+      exchange.open.hold(BATCH_OBJECTS_BYTES);
+    }
+    partitions.push(partition);
+    deltas.push(builder.count);
+    if (!builder.add(record, nowMs)) throw noRoomInBatch();
+    if (loop.isOver) await loop.next();
+  }
+  signal.throwIfAborted();
+  exchange.throwIfRevoked();
+  const batches = [...builders].map(([partition, builder]) => ({
+    to: { ...to, partition },
+    batch: builder.finish(),
+  }));
+  exchange.proposed = true;
+  const [first] = batches;
+  assert(first !== undefined, "a request has records");
+  // `default` has one partition, and cannot be a part of `appendAll`.
+  const appended: readonly Pick<AppendAnswer, keyof AppendedBatch>[] =
+    batches.length === 1
+      ? [await topics.appendBatch(first.batch, { to: first.to, signal, span, origin })]
+      : await topics.appendAll(batches, { signal, span, origin });
+  const bases = new Map(batches.map((each, at) => [each.to.partition, appended[at]?.baseOffset]));
+  exchange.json(200, {
+    offsets: partitions.map((each, at) => (bases.get(each) as number) + (deltas[at] as number)),
+    partitions,
+    topic_epoch: appended[0]?.topicEpoch,
+  });
+}
+
+function noRoomInBatch(): ProglogError {
+  return new ProglogError("BATCH_TOO_LARGE", "the records do not fit into one batch");
 }
 
 /** Reads one record or `{"records":[…]}`, with the conditions in the same object. */

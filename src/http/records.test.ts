@@ -167,7 +167,7 @@ describe("POST /v1/records", () => {
     ['{"records":[{"value":[1.5]}]}', /^records\[0\]: "value" is a string or null, not a list/],
     ['{"value":"\\ud800"}', /an unpaired surrogate/],
     ['{"value":"a","key":7}', /is a string or null/],
-    ['{"value":"a","headers":{"a":"b"}}', /must be a list/],
+    ['{"value":"a","headers":"a"}', /must be an object, or a list/],
     ['{"value":"a","headers":["b"]}', /headers\[0\] must be an object/],
     ['{"value":"a","headers":[{"value":"b"}]}', /"key" must be a string, not absent/],
     ['{"value":"a","headers":[{"key":"b"}]}', /neither/],

@@ -13,7 +13,7 @@ import {
   getServers,
 } from "./operations.ts";
 import { produceRecords } from "./produce.ts";
-import { getTopics } from "./topics.ts";
+import { changeTopic, createTopic, deleteTopic, getTopic, getTopics } from "./topic-routes.ts";
 
 type Handler = (context: GatewayContext, exchange: Exchange) => Promise<void> | void;
 
@@ -26,7 +26,10 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/v1/records", { GET: consumeRecords, POST: produceRecords }],
   ["/v1/servers", { GET: getServers }],
   ["/v1/offsets", { GET: getOffsets }],
-  ["/v1/topics", { GET: getTopics }],
+  ["/v1/topics", { GET: getTopics, POST: createTopic }],
+  ["/v1/topics/describe", { GET: getTopic }],
+  ["/v1/topics/change", { POST: changeTopic }],
+  ["/v1/topics/delete", { POST: deleteTopic }],
   ["/v1/groups", { GET: listGroups }],
   ["/v1/groups/describe", { GET: describeGroup }],
   ["/v1/groups/reset", { POST: resetGroup }],

@@ -1,20 +1,22 @@
 import type { ServerResponse } from "node:http";
-import { recordToJson, recordToJsonPieces } from "../api/index.ts";
-import type { ObservedCall, ProglogError, RecordCursor } from "../base/index.ts";
-import { AnswerPlace } from "../service/index.ts";
+import { invalid } from "../api/index.ts";
+import type { ObservedCall, ProglogError } from "../base/index.ts";
+import { AnswerPlace, TopicStream } from "../service/index.ts";
 import type {
   PartitionTails,
-  RecordFormat,
   TailOptions,
-  TailSink,
+  Tails,
   TailStream,
+  TopicSink,
+  TopicStreamOptions,
 } from "../service/index.ts";
 import type { OpenRequest } from "./connections.ts";
 import type { HttpLimits } from "./context.ts";
 import { errorBody } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
-
-export type StreamKind = "ndjson" | "sse";
+import * as limits from "./limits.ts";
+import { formatOf, lineFormatOf } from "./record-formats.ts";
+import type { StreamKind } from "./record-formats.ts";
 
 export const STREAM_TYPES: Readonly<Record<StreamKind, string>> = {
   ndjson: "application/x-ndjson",
@@ -29,13 +31,19 @@ export const LAST_OF_ALL = "end";
  * sent as one chunk. The unsent bytes are limited: beyond the limit, the log is not read for this
  * client.
  */
-export class RecordStream implements TailSink {
+export class RecordStream implements TopicSink {
   readonly #response: ServerResponse;
   readonly #call: ObservedCall;
   readonly #kind: StreamKind;
   readonly #limits: HttpLimits;
   readonly #onClose: (stream: RecordStream) => void;
-  #tail: TailStream | undefined;
+  #tail: TailStream | TopicStream | undefined;
+  /**
+   * For events of a whole topic: the text before the next record. Their ids differ between streams, so
+   * these share only the lines of NDJSON.
+   */
+  #startOfEvent: (() => string) | undefined;
+  #hasPositionIds = false;
   #pending: Buffer[] = [];
   #pendingBytes = 0;
   /** Bytes written to the response and not yet sent. */
@@ -70,8 +78,27 @@ export class RecordStream implements TailSink {
    * of `PartitionTails.follow`.
    */
   follow(tails: PartitionTails, options: Omit<TailOptions, "format">): void {
-    const format = this.#kind === "sse" ? SERVER_SENT_EVENTS : NDJSON;
-    this.#tail = tails.follow(this, { ...options, format });
+    this.#tail = tails.follow(this, { ...options, format: formatOf(tails.log, this.#kind) });
+    this.#watchResponse();
+  }
+
+  /** The same for all partitions of a topic. `hasIds`: each event has the position as its id. */
+  followTopic(tails: Tails, options: Omit<TopicStreamOptions, "formatOf">, hasIds: boolean): void {
+    this.#hasPositionIds = hasIds;
+    const stream = new TopicStream(tails, this, { ...options, formatOf: lineFormatOf });
+    this.#tail = stream;
+    if (this.#kind === "sse") {
+      this.#startOfEvent = () => (hasIds ? `id: ${stream.position.join(".")}\ndata: ` : "data: ");
+    }
+    this.#watchResponse();
+  }
+
+  onPartitions(count: number, moreBytes: number): void {
+    if (this.#hasPositionIds) checkRoomInIds(count);
+    this.#open.hold(moreBytes);
+  }
+
+  #watchResponse(): void {
     this.#response.once("close", () => this.#close());
     if (this.#kind !== "sse") return;
     this.#heartbeat = setInterval(() => this.#beat(), this.#limits.heartbeatMs);
@@ -82,8 +109,8 @@ export class RecordStream implements TailSink {
    * Sends the position as an event id without data. A client that reconnects before its first
    * record sends this id, and continues at the same offset although the end of the log has moved.
    */
-  tellPlace(offset: number): void {
-    if (this.#kind === "sse") this.#push(Buffer.from(`id: ${offset - 1}\n\n`));
+  tellPlace(id: string): void {
+    if (this.#kind === "sse") this.#push(Buffer.from(`id: ${id}\n\n`));
   }
 
   /** Sets the id that is sent after the last record. A client that reconnects sends it back. */
@@ -100,12 +127,19 @@ export class RecordStream implements TailSink {
   }
 
   write(chunk: Buffer, isPartial = false): boolean {
+    const startOfEvent = this.#startOfEvent;
+    if (startOfEvent !== undefined && !this.#isInRecord) this.#send(Buffer.from(startOfEvent()));
+    this.#send(chunk);
+    if (startOfEvent !== undefined && !isPartial) this.#send(LINE_END);
     this.#isInRecord = isPartial;
+    this.#place.release();
+    return !this.#held;
+  }
+
+  #send(chunk: Buffer): void {
     this.#active = true;
     this.#call.sent(chunk.length);
     this.#push(chunk);
-    this.#place.release();
-    return !this.#held;
   }
 
   end(): void {
@@ -134,10 +168,11 @@ export class RecordStream implements TailSink {
       this.#response.destroy(error);
       return;
     }
+    this.#place.release();
     const json = JSON.stringify(errorBody(error));
-    if (this.#kind === "ndjson") this.write(Buffer.from(`${json}\n`));
+    if (this.#kind === "ndjson") this.#send(Buffer.from(`${json}\n`));
     else if (!error.retryable) {
-      this.write(Buffer.from(`event: failure\ndata: ${json}\n\n`));
+      this.#send(Buffer.from(`event: failure\ndata: ${json}\n\n`));
     }
     this.#finish();
   }
@@ -189,42 +224,14 @@ export class RecordStream implements TailSink {
   }
 }
 
+/** Throws if event ids cannot have an offset for each of so many partitions. */
+export function checkRoomInIds(partitionsCount: number): void {
+  if (partitionsCount <= limits.eventIdPartitionsMax) return;
+  throw invalid(
+    `the topic has ${partitionsCount} partitions, and an event id has room for the offsets of ${limits.eventIdPartitionsMax}: add event_ids=false or read NDJSON, and resume with "offset"`,
+  );
+}
+
 /** A comment, which `EventSource` ignores. */
 const HEARTBEAT = Buffer.from(":\n\n");
-
-/** Encodes the record at the cursor as JSON, without a line end. */
-function encodeRecordJson(cursor: RecordCursor): string {
-  return recordToJson({
-    offset: cursor.offset,
-    timestampMs: cursor.timestampMs,
-    key: cursor.keyStart < 0 ? null : cursor.key(),
-    value: cursor.value(),
-    headers: cursor.headerCount === 0 ? [] : cursor.headers(),
-  });
-}
-
-function* framed(head: string, pieces: Iterable<string>, tail: string): Generator<Buffer, void> {
-  if (head !== "") yield Buffer.from(head);
-  for (const piece of pieces) yield Buffer.from(piece);
-  yield Buffer.from(tail);
-}
-
-/** One line per record. */
-const NDJSON: RecordFormat = Object.freeze({
-  kind: "records",
-  encode: (cursor: RecordCursor) => Buffer.from(`${encodeRecordJson(cursor)}\n`),
-  encodeInPieces: (cursor: RecordCursor, bytes: () => Uint8Array) =>
-    framed("", recordToJsonPieces(cursor, bytes), "\n"),
-});
-
-/**
- * One event per record, as in WHATWG's server-sent events. The id is the offset, so that a client
- * can resume.
- */
-const SERVER_SENT_EVENTS: RecordFormat = Object.freeze({
-  kind: "records",
-  encode: (cursor: RecordCursor) =>
-    Buffer.from(`id: ${cursor.offset}\ndata: ${encodeRecordJson(cursor)}\n\n`),
-  encodeInPieces: (cursor: RecordCursor, bytes: () => Uint8Array) =>
-    framed(`id: ${cursor.offset}\ndata: `, recordToJsonPieces(cursor, bytes), "\n\n"),
-});
+const LINE_END = Buffer.from("\n");

@@ -1,18 +1,21 @@
-/** The topic in the query of a request, and the list of topics. */
-import { asWholeNumber, invalid } from "../api/index.ts";
+/** The topic in the query of a request. */
+import { asWholeNumber, invalid, quote } from "../api/index.ts";
 import type { RequestedTopic } from "../api/index.ts";
+import { ALL_PARTITIONS } from "../base/index.ts";
 import type { AppendTarget } from "../base/index.ts";
-import { listTopics, tailsOf, targetOf } from "../service/index.ts";
-import type { PartitionTails } from "../service/index.ts";
+import { findPartitions, tailsOf, targetOf } from "../service/index.ts";
+import type { PartitionReader, PartitionTails } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
-import { readFlag, readQuery } from "./exchange.ts";
+import { readFlag } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
+import { PARTITIONS_HEADER } from "./origin.ts";
 
 export const TOPIC_PARAMETERS: readonly string[] = [
   "topic",
   "partition",
   "topic_epoch",
   "topic_epoch_min",
+  "linearizable",
 ];
 export const TARGET_PARAMETERS: readonly string[] = ["topic", "partition", "create"];
 
@@ -23,19 +26,47 @@ export function topicIn(search: string): string {
 
 /** The readers of the partition in the query. The gateway has checked the permission. */
 export async function tailsIn(
-  { tails }: GatewayContext,
+  context: GatewayContext,
   query: Query,
   exchange: Exchange,
 ): Promise<PartitionTails> {
-  return tailsOf(tails, readTopic(query), undefined, () => exchange.signal);
+  const tails = await tailsOf(context.tails, readTopic(query), undefined, () => exchange.signal);
+  tellOfOtherPartitions(context, query, exchange);
+  return tails;
 }
 
-/** The partition for an append. */
+export function namesAllPartitions(query: Query): boolean {
+  return query.get("partition") === ALL_PARTITIONS;
+}
+
+/** All partitions of the topic in the query. Rejects with `UNKNOWN_LOG` if it has fewer than `countMin`. */
+export function partitionsIn(
+  { tails }: GatewayContext,
+  query: Query,
+  exchange: Exchange,
+  countMin: number = 1,
+): Promise<PartitionReader[]> {
+  return findPartitions(tails, { ...readTopic(query), partition: countMin - 1 }, exchange.signal);
+}
+
+/** A request without `partition` uses partition 0. If the topic has others, the answer says so. */
+export function tellOfOtherPartitions(
+  { topics }: GatewayContext,
+  query: Query,
+  exchange: Exchange,
+): void {
+  const topic = query.get("topic");
+  if (topic === undefined || query.has("partition")) return;
+  const count = topics.named(topic)?.partitionCount ?? 1;
+  if (count > 1) exchange.headers = { ...exchange.headers, [PARTITIONS_HEADER]: String(count) };
+}
+
+/** The partition for an append; with `partition=all`, the first one. */
 export function targetIn(query: Query): AppendTarget {
   return targetOf({ ...readTopic(query), create: readFlag(query, "create") }, undefined);
 }
 
-export function readTopic(query: Query): RequestedTopic {
+export function readTopic(query: Query): RequestedTopic & { readonly linearizable: boolean } {
   const log = query.get("topic") ?? "";
   const numberIn = (name: string): number | undefined => {
     const text = query.get(name);
@@ -43,31 +74,15 @@ export function readTopic(query: Query): RequestedTopic {
     if (log === "") throw invalid(`"${name}" needs "topic"`);
     return asWholeNumber(text, name);
   };
+  const partition = query.get("partition") ?? ALL_PARTITIONS;
+  if (partition !== ALL_PARTITIONS && !/^-?\d/.test(partition)) {
+    throw invalid(`"partition" must be a number or ${ALL_PARTITIONS}, not ${quote(partition)}`);
+  }
   return {
     log,
-    partition: numberIn("partition"),
+    partition: partition === ALL_PARTITIONS ? undefined : numberIn("partition"),
     topicEpoch: numberIn("topic_epoch"),
     topicEpochMin: numberIn("topic_epoch_min"),
+    linearizable: readFlag(query, "linearizable") ?? false,
   };
-}
-
-/** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
-export async function getTopics(context: GatewayContext, exchange: Exchange): Promise<void> {
-  const query = readQuery(exchange.search, ["prefix", "after", "limit"]);
-  const limit = asWholeNumber(query.get("limit") ?? "0", "limit");
-  const asked = { prefix: query.get("prefix") ?? "", after: query.get("after") ?? "", limit };
-  const { topics, more } = await listTopics(context.topics, asked, exchange.access);
-  exchange.json(200, {
-    topics: topics.map(({ name, id, settings, partitions }) => ({
-      name,
-      id,
-      settings,
-      partitions: partitions.map(({ lowest, next, sizeBytes }) => ({
-        lowest,
-        next,
-        size_bytes: sizeBytes,
-      })),
-    })),
-    more,
-  });
 }

@@ -39,7 +39,7 @@ export { type ExternalPort, serversFrom } from "./external-port.ts";
 export { failureOf, refusalOf } from "./failures.ts";
 export type { GroupControl } from "./group-control.ts";
 export { Linked, LinkedList } from "./linked-list.ts";
-export { listTopics } from "./list-topics.ts";
+export { describeTopic, listTopics } from "./list-topics.ts";
 export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export {
@@ -51,6 +51,8 @@ export {
 export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";
 export type { TailOptions, TailSink, TailStream } from "./tails/stream.ts";
 export { type PartitionTails, Tails } from "./tails/tails.ts";
+export { type TopicSink, TopicStream, type TopicStreamOptions } from "./tails/topic-stream.ts";
 export { type Access, findPartition, isBehind, partitionIn, tailsOf, targetOf } from "./targets.ts";
 export { NO_TOPIC_ID, TopicIds } from "./topic-ids.ts";
 export { type ListedTopic, offsetsSince, type PartitionReader, type Topics } from "./topics.ts";
+export { findPartitions, inPartition, partitionerOf } from "./whole-topic.ts";

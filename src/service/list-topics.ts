@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ListTopicsRequest, TopicPage } from "../api/index.ts";
+import { DEFAULT_TOPIC, ProglogError, unknownTopic } from "../base/index.ts";
 import type { TopicInfo } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import type { Access } from "./targets.ts";
@@ -33,6 +34,22 @@ export async function listTopics(
     last = (next.at(-1) as ListedTopic).name;
     await nextTurn();
   }
+}
+
+/** One topic of the list, with every change that was acknowledged before. Rejects with `UNKNOWN_LOG`. */
+export async function describeTopic(
+  from: Topics,
+  name: string,
+  signal: AbortSignal,
+): Promise<TopicInfo> {
+  if (name === DEFAULT_TOPIC) {
+    const message = `the topic "${name}" has one partition and no settings: request its offsets instead`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  await from.readBarrier(signal);
+  const topic = from.listed.named(name);
+  if (topic === undefined) throw unknownTopic(name, from.listed.names);
+  return describe(topic, new TopicIds(from.servers().clusterId));
 }
 
 /**

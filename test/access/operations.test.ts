@@ -201,6 +201,7 @@ const ROWS: Record<
       log("ProduceBatches", api.encodeProduceBatchRequest(batchRequest)),
       log("ProduceAll", api.encodeProduceAllRequest([batchRequest])),
       http("POST /v1/records?topic=orders", { value: "x" }),
+      http("POST /v1/records?topic=orders&partition=all", { key: "k", value: "x" }),
       listing("topic", "write"),
       asking(kafka.PRODUCE, 7, {
         acks: -1,
@@ -216,6 +217,7 @@ const ROWS: Record<
       log("ConsumeStream", consumeRequest(0, orders)),
       log("ConsumeBatches", consumeRequest(0, orders)),
       http("GET /v1/records?topic=orders&offset=0"),
+      http("GET /v1/records?topic=orders&partition=all"),
       listing("topic", "read"),
       asking(kafka.FETCH, 4, {
         maxWaitMs: 0,
@@ -231,6 +233,8 @@ const ROWS: Record<
       log("GetOffsets", api.encodeGetOffsetsRequest({ ...orders, timestampMs: undefined })),
       log("ListTopics", Buffer.alloc(0), "orders"),
       http("GET /v1/offsets?topic=orders"),
+      http("GET /v1/offsets?topic=orders&partition=all"),
+      http("GET /v1/topics/describe?topic=orders"),
       http("GET /v1/topics", undefined, "orders"),
       asking(kafka.METADATA, 1, { topics: null }, "orders"),
       asking(kafka.METADATA, 1, { topics: [{ name: "orders" }] }),
@@ -252,6 +256,8 @@ const ROWS: Record<
     attempts: [
       control("CreateTopic", settings),
       control("SetTopic", settings),
+      http("POST /v1/topics?topic=orders", { if_missing: true }),
+      http("POST /v1/topics/change?topic=orders", {}),
       control("SetRetention", { ...orders, retentionMs: 0 }),
       control("DeleteBefore", { ...orders, offset: 0 }),
       control("EraseRecords", { ...orders, from: 1_000 }),
@@ -272,6 +278,7 @@ const ROWS: Record<
       listing("topic", "create"),
       listing("topic", "delete"),
       control("DeleteTopic", { name: "orders" }),
+      http("POST /v1/topics/delete?topic=orders", {}),
       asking(kafka.DELETE_TOPICS, 3, { topicNames: ["orders"], timeoutMs: 1 }),
       askingById(kafka.DELETE_TOPICS, 6, (topicId) => ({ topics: [{ topicId }], timeoutMs: 1 })),
     ],

@@ -70,6 +70,8 @@ export interface TailOptions {
   readonly endOffset?: number | undefined;
   /** The maximum number of encoded bytes; 0: no limit. */
   readonly maxBytes?: number;
+  /** Ends the stream after its first page or large batch, so that it reads the log at most once. */
+  readonly isOneRead?: boolean;
 }
 
 /**
@@ -83,7 +85,8 @@ export class TailStream extends TailEntry implements TailReader {
   readonly #sink: TailSink;
   readonly #cache: PageCache;
   #offset: number;
-  readonly #endOffset: number;
+  #endOffset: number;
+  readonly #isOneRead: boolean;
   #recordsLeft: number;
   #bytesLeft: number;
   #pageKey = -1;
@@ -99,6 +102,7 @@ export class TailStream extends TailEntry implements TailReader {
     this.format = options.format;
     this.#offset = options.offset;
     this.#endOffset = options.endOffset ?? Infinity;
+    this.#isOneRead = options.isOneRead ?? false;
     this.#recordsLeft = options.maxRecords || Infinity;
     this.#bytesLeft = options.maxBytes || Infinity;
   }
@@ -176,7 +180,8 @@ export class TailStream extends TailEntry implements TailReader {
         if (!this.#deliver(chunk, nextOffset, isPartial)) return;
       }
     } finally {
-      if (page !== undefined) this.#keep(page);
+      // The cache ends with its last stream.
+      if (page !== undefined && (shared || !this.#ended)) this.#keep(page);
     }
     this.#tails.ready(this);
   }
@@ -222,6 +227,7 @@ export class TailStream extends TailEntry implements TailReader {
     if (read?.isLarge === true && this.format.kind === "records") {
       const endOffset = batchEndOffset(read.batches[0] as Uint8Array);
       this.#large = new LargeRead(this.#tails, endOffset, this.format, () => this.resume());
+      this.#hasReadTo(endOffset);
       return undefined;
     }
     if (read !== undefined) return this.#enter(this.#pageOf(read));
@@ -241,7 +247,12 @@ export class TailStream extends TailEntry implements TailReader {
 
   #enter(page: Page): Page {
     this.#pageKey = page.startOffset;
+    this.#hasReadTo(page.endOffset);
     return page;
+  }
+
+  #hasReadTo(endOffset: number): void {
+    if (this.#isOneRead) this.#endOffset = Math.min(this.#endOffset, endOffset);
   }
 
   #runInMemory(): Run | undefined {

@@ -191,6 +191,17 @@ export class PartitionTails implements TailHost {
     });
   }
 
+  /**
+   * Tells the listener of each change of the partition or its topic, until the result is closed. It
+   * counts as a waiting stream, and throws like `follow`.
+   */
+  watch(listener: ChangeListener): ChangeWatch {
+    this.#admit();
+    const watch = new ChangeWatch(this, listener);
+    this.wait(watch);
+    return watch;
+  }
+
   /** Ends the entries that wait for new records with this error. */
   endWaiting(error: ProglogError): void {
     endAll(this.#waiting, error);
@@ -249,6 +260,41 @@ export class PartitionTails implements TailHost {
 
 function endAll(list: LinkedList<TailEntry>, error: ProglogError): void {
   for (let entry = list.shift(); entry !== undefined; entry = list.shift()) entry.fail(error);
+}
+
+export interface ChangeListener {
+  /** Must not throw. */
+  onChange(partition: number): void;
+  /** The watch has ended. */
+  fail(error: ProglogError): void;
+}
+
+export class ChangeWatch extends TailEntry {
+  readonly #tails: PartitionTails;
+  readonly #listener: ChangeListener;
+  #isClosed = false;
+
+  constructor(tails: PartitionTails, listener: ChangeListener) {
+    super();
+    this.#tails = tails;
+    this.#listener = listener;
+  }
+
+  override turn(): void {
+    this.#tails.wait(this);
+    this.#listener.onChange(this.#tails.log.partition);
+  }
+
+  override fail(error: ProglogError): void {
+    this.close();
+    this.#listener.fail(error);
+  }
+
+  close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    this.#tails.forget(this);
+  }
 }
 
 interface OffsetWait {

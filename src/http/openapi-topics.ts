@@ -1,0 +1,136 @@
+/** The part of the OpenAPI document about the administration of topics. */
+import * as limits from "./limits.ts";
+import { inQuery, json, NOT_APPENDED, operation, ref } from "./openapi-parts.ts";
+import type { Json } from "./openapi-parts.ts";
+
+const settings = { type: "object", additionalProperties: { type: "string" } };
+
+const topic = {
+  type: "object",
+  required: ["name", "id", "settings", "partitions"],
+  properties: {
+    name: { type: "string" },
+    id: { type: "string", format: "uuid" },
+    settings,
+    partitions: {
+      type: "array",
+      items: {
+        type: "object",
+        required: ["lowest", "next", "size_bytes"],
+        properties: { lowest: ref("Offset"), next: ref("Offset"), size_bytes: ref("Offset") },
+      },
+    },
+  },
+};
+
+const topics = {
+  type: "object",
+  required: ["topics", "more"],
+  properties: {
+    topics: { type: "array", items: ref("Topic") },
+    more: { type: "boolean", description: "There are more topics after the last one." },
+  },
+};
+
+const retentionLimit = { type: "integer", minimum: -1, description: "-1: no limit." };
+
+const changeFields = {
+  partitions: {
+    type: "integer",
+    minimum: 1,
+    maximum: limits.topicPartitionsMax,
+    description: "It cannot decrease. Default for a new topic: 1.",
+  },
+  retention: {
+    type: "object",
+    description: "The settings `retention.ms` and `retention.bytes`, for each partition.",
+    properties: { ms: retentionLimit, bytes: retentionLimit },
+    additionalProperties: false,
+  },
+  settings: {
+    description: "With Kafka's names. In a change, an empty value removes one.",
+    ...settings,
+  },
+};
+
+export const TOPIC_SCHEMAS: Json = {
+  Topic: topic,
+  TopicChange: { type: "object", properties: changeFields, additionalProperties: false },
+  TopicCreation: {
+    type: "object",
+    properties: {
+      ...changeFields,
+      if_missing: { type: "boolean", description: "If the topic exists, leave it as it is." },
+    },
+    additionalProperties: false,
+  },
+  Topics: topics,
+};
+
+const NAME = [
+  { ...inQuery("topic", "The name of the topic.", { type: "string" }), required: true },
+];
+const UNKNOWN = { 404: "There is no such topic." };
+const TOO_MANY = { 429: "The cluster has no room for more partitions." };
+
+function answerWith(properties: Json): Json {
+  const schema = { type: "object", required: Object.keys(properties), properties };
+  return { "application/json": { schema } };
+}
+
+const getTopics = operation("getTopics", {
+  tag: "Topics",
+  summary: "List the topics that the caller may use, except `default`, by name",
+  parameters: [
+    inQuery("prefix", "Only topics whose names begin with this.", { type: "string" }),
+    inQuery("after", "Only topics whose names come after this one, to continue a list.", {
+      type: "string",
+    }),
+    inQuery("limit", "At most this number of topics.", ref("Offset")),
+  ],
+  content: json("Topics"),
+});
+
+const createTopic = operation("createTopic", {
+  tag: "Topics",
+  summary: "Create a topic",
+  parameters: NAME,
+  requestBody: { required: false, content: json("TopicCreation") },
+  content: answerWith({ topic: { type: "string" }, created: { type: "boolean" } }),
+  errors: { 409: "The topic exists.", ...TOO_MANY },
+  errorHeaders: NOT_APPENDED,
+});
+
+const describeTopic = operation("describeTopic", {
+  tag: "Topics",
+  summary: "Get the settings and the partitions of a topic",
+  parameters: NAME,
+  content: json("Topic"),
+  errors: UNKNOWN,
+});
+
+const changeTopic = operation("changeTopic", {
+  tag: "Topics",
+  summary: "Add partitions to a topic, or change some of its settings",
+  parameters: NAME,
+  requestBody: { required: true, content: json("TopicChange") },
+  content: answerWith({ changed: { type: "string" } }),
+  errors: { ...UNKNOWN, ...TOO_MANY },
+  errorHeaders: NOT_APPENDED,
+});
+
+const deleteTopic = operation("deleteTopic", {
+  tag: "Topics",
+  summary: "Delete a topic with all its records",
+  parameters: NAME,
+  content: answerWith({ deleted: { type: "string" } }),
+  errors: UNKNOWN,
+  errorHeaders: NOT_APPENDED,
+});
+
+export const TOPIC_PATHS: Json = {
+  "/v1/topics": { get: getTopics, post: createTopic },
+  "/v1/topics/describe": { get: describeTopic },
+  "/v1/topics/change": { post: changeTopic },
+  "/v1/topics/delete": { post: deleteTopic },
+};

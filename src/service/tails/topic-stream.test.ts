@@ -1,0 +1,76 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
+import { ProglogError } from "../../base/index.ts";
+import * as limits from "../limits.ts";
+import type { PartitionReader, Topics } from "../topics.ts";
+import { partitionerOf } from "../whole-topic.ts";
+import type { RecordFormat } from "./page.ts";
+import { Tails } from "./tails.ts";
+import { TopicStream } from "./topic-stream.ts";
+
+const FORMAT: RecordFormat = { kind: "records", encode: () => Buffer.from("x") };
+const COUNT = 4 * limits.tailReadsMax;
+
+async function settle(): Promise<void> {
+  for (let turn = 0; turn < 20; turn++) await new Promise(setImmediate);
+}
+
+/** A stream of partitions with one record each, which is not in memory. Its sink is always full. */
+async function slowStream() {
+  const log = new MemoryCommitLog();
+  await log.append({ value: Buffer.from("x") });
+  const seen = { reads: 0, written: 0, heldBytes: 0, error: "" };
+  const partitions = Array.from({ length: COUNT }, (_, partition): PartitionReader => ({
+    ...log.reader,
+    partition,
+    readCached: () => undefined,
+    read: (offset, bytes) => {
+      seen.reads += 1;
+      return log.reader.read(offset, bytes);
+    },
+  }));
+  const tails = new Tails(log);
+  const sink = {
+    write: () => (seen.written += 1) < 0,
+    end: () => undefined,
+    fail: ({ code }: ProglogError) => (seen.error = code),
+    onPartitions: (_: number, bytes: number) => (seen.heldBytes += bytes),
+  };
+  const options = { partitions, offsets: [], follow: true, maxRecords: 0, formatOf: () => FORMAT };
+  const stream = new TopicStream(tails, sink, options);
+  await settle();
+  return { tails, stream, seen };
+}
+
+test("a full sink stops the reads of all partitions, each of which is counted", async () => {
+  const { tails, stream, seen } = await slowStream();
+  assert.deepEqual([seen.reads, seen.written], [1, 1]);
+  assert.ok(tails.count >= COUNT && seen.heldBytes >= COUNT * 1024);
+  stream.resume();
+  await settle();
+  assert.deepEqual([seen.reads, seen.written, stream.position.slice(0, 3)], [2, 2, [1, 1, 0]]);
+  stream.close();
+  assert.deepEqual([tails.count, tails.active.size], [0, 0]);
+});
+
+test("a server without a leader ends the stream, and nothing stays counted", async () => {
+  const { tails, seen } = await slowStream();
+  tails.dismiss(new ProglogError("NOT_LEADER", "there is no leader"));
+  assert.deepEqual([seen.error, tails.count], ["NOT_LEADER", 0]);
+});
+
+test("a follower catches up before it chooses partitions", async () => {
+  for (const known of [undefined, { partitionCount: 1 }]) {
+    let topic = known;
+    const follower = {
+      isLeading: false,
+      readBarrier: () => Promise.resolve().then(() => (topic = { partitionCount: 8 })),
+      named: () => topic,
+      partition: () => ({}),
+    } as unknown as Topics;
+    const to = { topic: "orders", partition: 0, create: true };
+    const partitionOf = await partitionerOf(follower, to, new AbortController().signal);
+    assert.equal(partitionOf(Buffer.from("a")), 4);
+  }
+});

@@ -1,0 +1,75 @@
+/** Requests that name all partitions of a topic. Callers check the permission. */
+import type { RequestedTopic } from "../api/index.ts";
+import { DEFAULT_TOPIC, partitionOfKey, ProglogError } from "../base/index.ts";
+import type { AppendTarget } from "../base/index.ts";
+import type { Tails } from "./tails/tails.ts";
+import { findPartition, tailsOf } from "./targets.ts";
+import type { PartitionReader, Topics } from "./topics.ts";
+
+/**
+ * The partitions of the topic that a request names, in their order. A server that does not know
+ * `request.partition` catches up first. Rejects like `tailsOf`.
+ */
+export async function findPartitions(
+  tails: Tails,
+  request: RequestedTopic & { readonly linearizable?: boolean | undefined },
+  signal: AbortSignal,
+): Promise<PartitionReader[]> {
+  const { log } = await tailsOf(tails, request, undefined, () => signal);
+  return partitionsFrom(tails.topics, log, 0);
+}
+
+/** The partitions of the same topic as `known`, from `first` on. Throws `UNKNOWN_LOG` after its deletion. */
+export function partitionsFrom(
+  topics: Topics,
+  { topic, topicId }: PartitionReader,
+  first: number,
+): PartitionReader[] {
+  const count = topics.withId(topicId)?.partitionCount;
+  if (count === undefined) {
+    const message = `the topic "${topic}" was deleted`;
+    throw new ProglogError("UNKNOWN_LOG", message, { details: { topic } });
+  }
+  const partitions: PartitionReader[] = [];
+  for (let partition = first; partition < count; partition++) {
+    partitions.push(findPartition(topics, { topic, partition }));
+  }
+  return partitions;
+}
+
+/** Adds the partition to an error that names offsets. */
+export function inPartition(error: ProglogError, partition: number): ProglogError {
+  const { code, message, details } = error;
+  if (details["offset"] === undefined && details["from_offset"] === undefined) return error;
+  return new ProglogError(code, `partition ${partition}: ${message}`, {
+    details: { ...details, partition: String(partition) },
+  });
+}
+
+/** The requests with records without a key so far, by the first partition of their topic. */
+const keylessRequests = new WeakMap<PartitionReader, number>();
+
+/**
+ * Chooses the partitions for the records of one request. Those without a key share one partition,
+ * and those of the next request get the next one. Rejects with `UNKNOWN_LOG` unless the topic exists or
+ * the append creates it.
+ */
+export async function partitionerOf(
+  topics: Topics,
+  { topic, create }: AppendTarget,
+  signal: AbortSignal,
+): Promise<(key: Uint8Array | null | undefined) => number> {
+  // With an outdated number of partitions, two servers would put one key into different partitions.
+  if (topic !== DEFAULT_TOPIC && !topics.isLeading) await topics.readBarrier(signal);
+  const count = topics.named(topic)?.partitionCount ?? 0;
+  if (count === 0 && create === true) return () => 0;
+  const first = findPartition(topics, { topic, partition: 0 });
+  let keyless: number | undefined;
+  const nextKeyless = (): number => {
+    const requests = keylessRequests.get(first) ?? 0;
+    keylessRequests.set(first, requests + 1);
+    return requests % count;
+  };
+  return (key) =>
+    key === undefined || key === null ? (keyless ??= nextKeyless()) : partitionOfKey(key, count);
+}
