@@ -10,10 +10,11 @@ export interface ServerSentEvent {
 /**
  * Parses the events of a response in WHATWG's format. `EventSource` is not used because it cannot
  * be ended by a signal, cannot send custom requests, and reconnects without limit. An event that is
- * larger than any record throws `INTERNAL`.
+ * larger than any record throws `INTERNAL`. `onId` gets the ids that come without data.
  */
 export async function* readEvents(
   body: ReadableStream<Uint8Array>,
+  onId?: (id: string) => void,
 ): AsyncGenerator<ServerSentEvent, void, undefined> {
   const decoder = new TextDecoder();
   const reader = body.getReader();
@@ -29,10 +30,11 @@ export async function* readEvents(
       const blocks = (lineEnd + decoder.decode(value, { stream: true })).split("\n\n");
       const rest = blocks.pop() ?? "";
       for (const block of blocks) {
-        const event = parseEvent(parts.join("") + block);
+        const { event, id, data } = parseEvent(parts.join("") + block);
         parts = [];
         chars = 0;
-        if (event !== undefined) yield event;
+        if (data !== undefined) yield { event, id, data };
+        else if (id !== "") onId?.(id);
       }
       lineEnd = rest.endsWith("\n") ? "\n" : "";
       parts.push(rest.slice(0, rest.length - lineEnd.length));
@@ -47,8 +49,8 @@ export async function* readEvents(
   }
 }
 
-/** Undefined for a block without data, such as a heartbeat comment. */
-function parseEvent(block: string): ServerSentEvent | undefined {
+/** A block can be without data, such as a heartbeat comment. */
+function parseEvent(block: string): { event: string; id: string; data: string | undefined } {
   const fields = { event: "message", id: "", data: undefined as string | undefined };
   for (const line of block.split("\n")) {
     const colon = line.indexOf(":");
@@ -58,5 +60,5 @@ function parseEvent(block: string): ServerSentEvent | undefined {
       fields.data = fields.data === undefined ? value : `${fields.data}\n${value}`;
     else if (name === "id" || name === "event") fields[name] = value;
   }
-  return fields.data === undefined ? undefined : { ...fields, data: fields.data };
+  return fields;
 }

@@ -1,18 +1,24 @@
 import {
+  ALL_PARTITIONS,
   checkTopicName,
-  closable,
   type ClosableStream,
+  DEFAULT_TOPIC,
   endByError,
   limits,
   offsetOutOfRange,
   ProglogError,
-  readError,
-  reading,
   unknownOptions,
 } from "../base/index.ts";
-import type { ServerInfo, TopicInfo } from "../base/index.ts";
-import { readEvents } from "./event-stream.ts";
-import { errorOfBody, errorOfFetch, errorOfResponse } from "./http-error.ts";
+import type { ServerInfo, TopicInfo, TopicPartition } from "../base/index.ts";
+import {
+  bodyOf,
+  type BrowserOptions,
+  Endpoint,
+  type OwnEnd,
+  type SignalOptions,
+} from "./endpoint.ts";
+import { errorOfBody } from "./http-error.ts";
+import { type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
 import {
   asObject,
   type HttpRecordInput,
@@ -22,22 +28,10 @@ import {
   recordToJson,
   unreadable,
 } from "./record-json.ts";
+import { type StreamOptions, streamOf } from "./record-stream.ts";
 import { Retries } from "./retries.ts";
-
-export interface BrowserOptions {
-  /** Replaces the global `fetch`, for example in tests, or to add headers for a proxy. */
-  readonly fetch?: typeof globalThis.fetch | undefined;
-  /** The maximum number of attempts of a call, or of a stream without progress. */
-  readonly attemptsMax?: number | undefined;
-  /**
-   * `include` sends cookies and client certificates to another origin. Default: that of `fetch`.
-   */
-  readonly credentials?: "omit" | "same-origin" | "include" | undefined;
-}
-
-export interface SignalOptions {
-  readonly signal?: AbortSignal | undefined;
-}
+import * as admin from "./topic-admin.ts";
+import { WholeTopic } from "./whole-topic.ts";
 
 /**
  * An offset, the first record (`start`), the next new record (`end`), or the first record appended
@@ -53,21 +47,9 @@ export interface ReadOptions extends SignalOptions {
   readonly minOffset?: number | undefined;
 }
 
-export interface RecordsOptions extends ReadOptions {
+export interface RecordsOptions extends ReadOptions, StreamOptions {
   /** Default: `start`. */
   readonly from?: Position | undefined;
-  /**
-   * Continue with new records. Default: end at the record that is the last one at the time of the
-   * call.
-   */
-  readonly follow?: boolean | undefined;
-  /** End after this number of records. */
-  readonly limit?: number | undefined;
-  /**
-   * Ends the stream like `close()`: a loop ends without an exception. If `signal` is aborted
-   * instead, the loop throws.
-   */
-  readonly closeSignal?: AbortSignal | undefined;
 }
 
 export interface TopicOptions {
@@ -77,21 +59,17 @@ export interface TopicOptions {
   readonly create?: boolean | undefined;
 }
 
+export interface WholeTopicOptions extends Omit<TopicOptions, "partition"> {
+  readonly partition: typeof ALL_PARTITIONS;
+}
+
+/** The arguments of `topic()`. */
+interface Selection extends TopicOptions {
+  readonly topic: string;
+}
+
 export interface ProduceAnswer {
   readonly offset: number;
-}
-
-interface OffsetsOptions extends SignalOptions {
-  readonly timestampMs?: number | undefined;
-}
-
-export interface Offsets {
-  /** The lowest offset that can be read. */
-  readonly lowest: number;
-  /** One past the highest committed offset. */
-  readonly next: number;
-  /** The first offset appended at or after the requested time, if there is one. */
-  readonly atTimestamp: number | undefined;
 }
 
 export type ServerListing = Omit<ServerInfo, "fsyncRelaxed">;
@@ -109,15 +87,14 @@ interface Range {
   readonly topicEpoch: number;
 }
 
-/** The log changes all the time, so responses must not be cached. */
-const NOT_CACHED = { cache: "no-store" };
-
 const DEFAULT_URL = "http://127.0.0.1:8080";
 const OPTIONS: Readonly<Record<keyof BrowserOptions, true>> = {
   fetch: true,
   attemptsMax: true,
   credentials: true,
 };
+
+const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: true, create: true };
 
 /** Connects to the log of the server at `http://127.0.0.1:8080`. */
 export function connect(options?: BrowserOptions): HttpLog;
@@ -135,9 +112,9 @@ export function connect(...given: [(BrowserOptions | string)?, BrowserOptions?])
     const problem = unknownOptions("connect()", options, OPTIONS);
     // Not an error: version 0.1.0 ignored unknown options, and pages that have some must keep
     // working.
-    // eslint-disable-next-line no-console -- a page has no other place for a warning
-    if (problem !== undefined) console.warn(`proglog: ${problem}. The option is ignored.`);
-    return new HttpLog(first as string, options);
+    const endpoint = new Endpoint(first as string, options);
+    if (problem !== undefined) endpoint.warnings.once(`${problem}. The option is ignored.`);
+    return new HttpLog(endpoint, options);
   }
   const own = (first ?? {}) as BrowserOptions;
   const problem = unknownOptions("connect()", own, OPTIONS);
@@ -145,62 +122,62 @@ export function connect(...given: [(BrowserOptions | string)?, BrowserOptions?])
   return new HttpLog(DEFAULT_URL, own);
 }
 
-interface OwnEnd {
-  /** One past the highest acknowledged offset. */
-  readonly next: number;
-  /**
-   * A topic that was created again has a higher epoch, and its offsets begin at 0. 0: `default`, or a
-   * server that does not tell it.
-   */
-  readonly topicEpoch: number;
-}
-
-/** What all topics of a page's log share. */
-interface Shared {
-  readonly url: string;
-  readonly options: BrowserOptions;
-  /**
-   * How far the page has written to each partition. The server of a later request may be behind.
-   */
-  readonly ownEnds: Map<string, OwnEnd>;
-}
-
 /**
  * The log of one server, over HTTP. Every failure is a `ProglogError` with a `code` and
  * `retryable`.
  */
 export class HttpLog {
-  readonly #base: string;
-  readonly #fetch: typeof globalThis.fetch;
-  readonly #attemptsMax: number;
-  readonly #credentials: BrowserOptions["credentials"];
-  readonly #shared: Shared;
+  readonly #endpoint: Endpoint;
+  readonly #partition: TopicPartition;
   /** The query parameters that select the topic; empty: `default`. */
   readonly #topic: string;
   readonly #create: boolean;
 
   /** @private Use `connect`. */
-  constructor(
-    url: string,
-    options: BrowserOptions,
-    shared: Shared = { url, options, ownEnds: new Map() },
-    topic: string = "",
-    create: boolean = false,
-  ) {
-    this.#shared = shared;
-    this.#topic = topic;
+  constructor(url: string | Endpoint, options: BrowserOptions, selection?: Selection) {
+    const { topic = DEFAULT_TOPIC, partition, create = false } = selection ?? {};
+    this.#endpoint = url instanceof Endpoint ? url : new Endpoint(url, options);
+    this.#partition = { topic, partition: partition ?? 0 };
+    // Without `partition`, the server uses partition 0 and says if there are others.
+    const named = partition === undefined ? "" : `&partition=${partition}`;
+    this.#topic = selection === undefined ? "" : `&topic=${topic}${named}`;
     this.#create = create;
-    this.#base = checkedUrl(url);
-    this.#fetch = options.fetch ?? ((input, init) => globalThis.fetch(input, init));
-    this.#attemptsMax = options.attemptsMax ?? limits.retryAttemptsMax;
-    this.#credentials = options.credentials;
   }
 
-  /** A topic, with the same methods. Throws `INVALID_ARGUMENT` for an invalid name. */
-  topic(name: string, { partition = 0, create = false }: TopicOptions = {}): HttpLog {
+  /** All partitions of a topic, over one connection. Throws `INVALID_ARGUMENT` for an invalid name. */
+  topic(name: string, options: WholeTopicOptions): WholeTopic;
+  /** One partition of a topic, with the same methods. Throws `INVALID_ARGUMENT` for an invalid name. */
+  topic(name: string, options?: TopicOptions): HttpLog;
+  topic(name: string, options: TopicOptions | WholeTopicOptions = {}): HttpLog | WholeTopic {
     checkTopicName(name);
-    const { url, options } = this.#shared;
-    return new HttpLog(url, options, this.#shared, `&topic=${name}&partition=${partition}`, create);
+    this.#endpoint.warnings.ofOptions("topic()", options, TOPIC_OPTIONS);
+    const { partition, create = false } = options;
+    return partition === ALL_PARTITIONS
+      ? new WholeTopic(this.#endpoint, name, create)
+      : new HttpLog(this.#endpoint, {}, { topic: name, partition, create });
+  }
+
+  /** Creates a topic. Rejects with `TOPIC_EXISTS` if it exists, unless `ifMissing` is set. */
+  createTopic(
+    name: string,
+    options: admin.CreateTopicOptions = {},
+  ): Promise<{ readonly created: boolean }> {
+    return admin.createTopic(this.#endpoint, name, options);
+  }
+
+  /** Adds partitions, or changes the given settings. An empty value removes a setting. */
+  changeTopic(name: string, options: admin.ChangeTopicOptions): Promise<void> {
+    return admin.changeTopic(this.#endpoint, name, options);
+  }
+
+  /** Deletes a topic with all its records. */
+  deleteTopic(name: string, options: SignalOptions = {}): Promise<void> {
+    return admin.deleteTopic(this.#endpoint, name, options);
+  }
+
+  /** The settings and partitions of a topic. Rejects with `UNKNOWN_LOG` if there is none. */
+  describeTopic(name: string, options: SignalOptions = {}): Promise<TopicInfo> {
+    return admin.describeTopic(this.#endpoint, name, options);
   }
 
   /** All topics that the page may use, except `default`, in the order of their names. */
@@ -214,9 +191,9 @@ export class HttpLog {
   > {
     for (let after = ""; ;) {
       const path = `/v1/topics?prefix=${encodeURIComponent(prefix)}&after=${encodeURIComponent(after)}`;
-      const { topics, more } = await this.#get(path, signal, bodyOf);
+      const { topics, more } = await this.#endpoint.get(path, signal, bodyOf);
       if (!Array.isArray(topics)) throw unreadable();
-      const page = topics.map((topic: unknown) => topicOf(asObject(topic)));
+      const page = topics.map((topic: unknown) => admin.topicFromJson(asObject(topic)));
       yield* page;
       const last = page.at(-1);
       if (more !== true || last === undefined) return;
@@ -234,7 +211,7 @@ export class HttpLog {
   ): Promise<ProduceAnswer> {
     const { expectedOffset, signal } = options;
     const condition = expectedOffset === undefined ? {} : { expected_offset: expectedOffset };
-    const body = JSON.stringify({ ...recordToJson(record), ...condition });
+    const body = JSON.stringify({ ...recordToJson(record, this.#endpoint.warnings), ...condition });
     const [offset] = await this.#append(body, signal);
     return { offset: offset as number };
   }
@@ -244,16 +221,20 @@ export class HttpLog {
     records: readonly HttpRecordInput[],
     { signal }: SignalOptions = {},
   ): Promise<readonly number[]> {
-    return this.#append(JSON.stringify({ records: records.map(recordToJson) }), signal);
+    const json = records.map((record) => recordToJson(record, this.#endpoint.warnings));
+    return this.#append(JSON.stringify({ records: json }), signal);
   }
 
   /** Reads the record at one offset. Rejects with `OFFSET_OUT_OF_RANGE` if there is none. */
   read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
     const path = `/v1/records?offset=${offset}&limit=1${this.#topic}${this.#freshness(options)}`;
-    return this.#get(path, options.signal, async (response) => {
+    return this.#endpoint.get(path, options.signal, async (response) => {
       const text = await response.text();
-      if (text !== "") return recordOf(parseJson(text));
-      throw offsetOutOfRange(offset);
+      if (text === "") throw offsetOutOfRange(offset);
+      const json = asObject(parseJson(text));
+      // An error can occur after the headers were sent.
+      if ("error" in json) throw errorOfBody(json);
+      return recordFromJson(json, this.#partition);
     });
   }
 
@@ -263,31 +244,7 @@ export class HttpLog {
    * `closeSignal`.
    */
   records(options: RecordsOptions = {}): ClosableStream<ReadRecord> {
-    const stop = new AbortController();
-    return closable(this.#records(options, stop), () => stop.abort());
-  }
-
-  /** Ends at the end of the range, on `stop`, or on one of the caller's signals. */
-  async *#records(
-    options: RecordsOptions,
-    stop: AbortController,
-  ): AsyncGenerator<ReadRecord, void, undefined> {
-    const { signal, closeSignal } = options;
-    const aborted = (): void => stop.abort(signal?.reason);
-    const closed = (): void => stop.abort();
-    if (signal?.aborted === true) aborted();
-    if (closeSignal?.aborted === true) closed();
-    signal?.addEventListener("abort", aborted);
-    closeSignal?.addEventListener("abort", closed);
-    try {
-      yield* this.#read({ ...options, signal: stop.signal });
-    } catch (error) {
-      const isClosed = stop.signal.aborted && signal?.aborted !== true;
-      if (!isClosed) throw readError(error);
-    } finally {
-      signal?.removeEventListener("abort", aborted);
-      closeSignal?.removeEventListener("abort", closed);
-    }
+    return streamOf(options, (signal) => this.#read({ ...options, signal }));
   }
 
   async *#read(options: RecordsOptions): AsyncGenerator<ReadRecord, void, undefined> {
@@ -295,7 +252,9 @@ export class HttpLog {
     const range = await this.#resolve(options);
     const logEnd = follow ? Infinity : range.logEnd;
     let left = limit;
-    const retries = new Retries(follow ? limits.followRetryAttemptsMax : this.#attemptsMax);
+    const retries = new Retries(
+      follow ? limits.followRetryAttemptsMax : this.#endpoint.attemptsMax,
+    );
     let next = range.start;
     while (next < logEnd && left > 0) {
       const beganMs = performance.now();
@@ -323,7 +282,7 @@ export class HttpLog {
         // Without this, occasional restarts over days would use up the attempts. A long-lived
         // stream counts as progress.
         if (follow && performance.now() - beganMs > limits.sseHeartbeatMs) retries.reset();
-        await retries.failed(errorOfFetch(caught, this.#base, signal), signal);
+        await retries.failed(this.#endpoint.errorOf(caught, signal), signal);
       }
     }
   }
@@ -339,21 +298,15 @@ export class HttpLog {
   #offsets({ timestampMs, signal }: OffsetsOptions): Promise<Offsets & Pick<OwnEnd, "topicEpoch">> {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
     const path = withQuery("/v1/offsets", `${this.#topic}${time}${this.#epochMin}`);
-    return this.#get(path, signal, async (response) => {
+    return this.#endpoint.get(path, signal, async (response) => {
       const json = await bodyOf(response);
-      const at = json["at_timestamp"];
-      return {
-        lowest: Number(json["lowest"]),
-        next: Number(json["next"]),
-        atTimestamp: typeof at === "number" ? at : undefined,
-        topicEpoch: Number(json["topic_epoch"] ?? 0),
-      };
+      return { ...offsetsFromJson(json), topicEpoch: Number(json["topic_epoch"] ?? 0) };
     });
   }
 
   /** Lists the servers of the cluster, and which of them is the leader. */
   servers({ signal }: SignalOptions = {}): Promise<ServerListings> {
-    return this.#get("/v1/servers", signal, async (response) => {
+    return this.#endpoint.get("/v1/servers", signal, async (response) => {
       const { servers, cluster_id: clusterId, term } = await bodyOf(response);
       if (!Array.isArray(servers))
         throw new ProglogError("INTERNAL", "the server's response has no list of servers");
@@ -374,17 +327,9 @@ export class HttpLog {
     const limit = Number.isFinite(recordsMax) ? `&limit=${recordsMax}` : "";
     // After a deletion, another topic may have the name. Its offsets mean other records.
     const topic = `${this.#topic}${topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`}`;
-    const headers = { accept: "text/event-stream" };
-    const response = await this.#request(
-      `/v1/records?offset=${from}&follow=true${limit}${topic}${this.#freshness(options)}`,
-      { headers },
-      options.signal,
-    );
-    if (response.body === null) return;
-    for await (const { event, data } of readEvents(response.body)) {
-      const json = parseJson(data);
-      if (event === "failure") throw errorOfBody(json);
-      yield recordFromJson(json);
+    const path = `/v1/records?offset=${from}&follow=true${limit}${topic}${this.#freshness(options)}`;
+    for await (const json of this.#endpoint.events(path, options.signal)) {
+      yield recordFromJson(json, this.#partition);
     }
   }
 
@@ -413,7 +358,7 @@ export class HttpLog {
   }
 
   get #ownEnd(): OwnEnd | undefined {
-    return this.#shared.ownEnds.get(this.#topic);
+    return this.#endpoint.ownEnd(this.#partition);
   }
 
   /** The query parameter that excludes topics from before the page's own appends. */
@@ -429,65 +374,13 @@ export class HttpLog {
     return own === undefined ? "" : `&min_offset=${own.next - 1}${this.#epochMin}`;
   }
 
-  #acknowledged(end: OwnEnd): void {
-    const known = this.#ownEnd;
-    const isLater =
-      known === undefined ||
-      end.topicEpoch > known.topicEpoch ||
-      (end.topicEpoch === known.topicEpoch && end.next > known.next);
-    if (isLater) this.#shared.ownEnds.set(this.#topic, end);
-  }
-
   async #append(body: string, signal: AbortSignal | undefined): Promise<readonly number[]> {
-    const init = { method: "POST", body, headers: { "content-type": "application/json" } };
-    const retries = new Retries(this.#attemptsMax);
-    for (;;) {
-      try {
-        const create = this.#create ? "&create=true" : "";
-        const path = withQuery("/v1/records", this.#topic + create);
-        const response = await this.#request(path, init, signal);
-        const { offsets, topic_epoch: topicEpoch = 0 } = await bodyOf(response);
-        if (!Array.isArray(offsets)) throw unreadable();
-        this.#acknowledged({ next: Number(offsets.at(-1)) + 1, topicEpoch: Number(topicEpoch) });
-        return offsets as readonly number[];
-      } catch (caught) {
-        const error = errorOfFetch(caught, this.#base, signal);
-        if (!error.notAppended) throw error;
-        await retries.failed(error, signal);
-      }
-    }
-  }
-
-  #get<T>(
-    path: string,
-    signal: AbortSignal | undefined,
-    read: (response: Response) => Promise<T>,
-  ): Promise<T> {
-    const retries = new Retries(this.#attemptsMax);
-    return reading(async () => {
-      for (;;) {
-        try {
-          return await read(await this.#request(path, {}, signal));
-        } catch (caught) {
-          await retries.failed(errorOfFetch(caught, this.#base, signal), signal);
-        }
-      }
-    });
-  }
-
-  async #request(
-    path: string,
-    init: RequestInit,
-    signal: AbortSignal | undefined,
-  ): Promise<Response> {
-    const response = await this.#fetch(`${this.#base}${path}`, {
-      ...init,
-      ...NOT_CACHED,
-      ...(this.#credentials === undefined ? {} : { credentials: this.#credentials }),
-      ...(signal === undefined ? {} : { signal }),
-    });
-    if (!response.ok) throw await errorOfResponse(response);
-    return response;
+    const path = withQuery("/v1/records", this.#topic + (this.#create ? "&create=true" : ""));
+    const { offsets, topic_epoch: topicEpoch = 0 } = await this.#endpoint.post(path, body, signal);
+    if (!Array.isArray(offsets)) throw unreadable();
+    const end = { next: Number(offsets.at(-1)) + 1, topicEpoch: Number(topicEpoch) };
+    this.#endpoint.acknowledged(this.#partition, end);
+    return offsets as readonly number[];
   }
 }
 
@@ -496,48 +389,8 @@ function withQuery(path: string, parameters: string): string {
   return parameters === "" ? path : `${path}?${parameters.slice(1)}`;
 }
 
-/** Validates the URL, and removes slashes at its end. */
-function checkedUrl(url: string): string {
-  const { location } = globalThis as { readonly location?: { readonly href: string } };
-  try {
-    const { protocol } = new URL(url, location?.href);
-    if (/^https?:$/.test(protocol)) return url.replace(/\/+$/, "");
-  } catch {
-    // The string is not a URL.
-  }
-  const message = `"${url}" is not an http: or https: URL: pass the address of the server's HTTP port, such as http://127.0.0.1:8080`;
-  throw new ProglogError("INVALID_ARGUMENT", message);
-}
-
-async function bodyOf(response: Response): Promise<Readonly<Record<string, unknown>>> {
-  return asObject(parseJson(await response.text()));
-}
-
-/**
- * Converts the first line of an answer: a record, or an error that occurred after the headers were
- * sent.
- */
-function recordOf(json: unknown): ReadRecord {
-  if ("error" in asObject(json)) throw errorOfBody(json);
-  return recordFromJson(json);
-}
-
 function wholeOrNone(json: unknown): number | undefined {
   return typeof json === "number" ? json : undefined;
-}
-
-function topicOf(topic: Readonly<Record<string, unknown>>): TopicInfo {
-  const { name, id, settings, partitions } = topic;
-  if (!Array.isArray(partitions)) throw unreadable();
-  return {
-    name: String(name),
-    id: String(id),
-    settings: asObject(settings) as TopicInfo["settings"],
-    partitions: partitions.map((each: unknown) => {
-      const { lowest, next, size_bytes: sizeBytes } = asObject(each);
-      return { lowest: Number(lowest), next: Number(next), sizeBytes: Number(sizeBytes) };
-    }),
-  };
 }
 
 function listingOf(server: Readonly<Record<string, unknown>>): ServerListing {

@@ -34,11 +34,10 @@ export {
   ProglogError,
   type TopicInfo,
 } from "../base/index.ts";
+export type { BrowserOptions } from "./endpoint.ts";
 export {
-  type BrowserOptions,
   connect,
   HttpLog,
-  type Offsets,
   type Position,
   type ProduceAnswer,
   type ReadOptions,
@@ -46,7 +45,9 @@ export {
   type ServerListing,
   type ServerListings,
   type TopicOptions,
+  type WholeTopicOptions,
 } from "./http-log.ts";
+export type { Offsets } from "./offsets.ts";
 export {
   type HttpHeader,
   type HttpRecord,
@@ -54,3 +55,10 @@ export {
   type ReadRecord,
   textOf,
 } from "./record-json.ts";
+export type { ChangeTopicOptions, CreateTopicOptions } from "./topic-admin.ts";
+export type {
+  PartitionAnswer,
+  TopicRecordsOptions,
+  TopicStream,
+  WholeTopic,
+} from "./whole-topic.ts";

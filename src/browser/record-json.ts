@@ -1,4 +1,12 @@
-import { ProglogError, readable, type RecordInput, type ValueReader } from "../base/index.ts";
+import {
+  located,
+  type ProducerRecord,
+  ProglogError,
+  readable,
+  type TopicPartition,
+  type ValueReader,
+  type Warnings,
+} from "../base/index.ts";
 import { fromBase64, toBase64 } from "./base64.ts";
 
 export interface HttpHeader {
@@ -20,14 +28,16 @@ export interface HttpRecord {
 }
 
 /** A record that was read: `record.text()` is its value as text, `record.json<Order>()` as JSON. */
-export interface ReadRecord extends HttpRecord, ValueReader {}
+export interface ReadRecord extends HttpRecord, ValueReader, TopicPartition {}
 
 /**
  * A record to append: `{ value, key, headers, timestampMs }`, of which only `value` is required.
  */
-export type HttpRecordInput = RecordInput<string | Uint8Array>;
+export type HttpRecordInput = ProducerRecord;
 
-type Json = Readonly<Record<string, unknown>>;
+type Bytes = string | Uint8Array;
+
+export type Json = Readonly<Record<string, unknown>>;
 
 /** Decodes bytes as UTF-8. Invalid bytes become U+FFFD. */
 export function textOf(bytes: Uint8Array | null): string {
@@ -35,24 +45,45 @@ export function textOf(bytes: Uint8Array | null): string {
 }
 
 /** Converts a record to the body of a request. */
-export function recordToJson({ value, key, headers, timestampMs }: HttpRecordInput): Json {
+export function recordToJson(record: HttpRecordInput, warnings: Warnings): Json {
+  warnings.ofFields(record, "log.topic");
+  const { value, key, headers, timestampMs } = record;
   return {
     ...bytesToJson("value", value),
     ...(key === undefined ? {} : bytesToJson("key", key)),
-    ...(headers === undefined
-      ? {}
-      : { headers: headers.map((one) => ({ key: one.key, ...bytesToJson("value", one.value) })) }),
+    ...(headers === undefined ? {} : { headers: headersToJson(headers) }),
     ...(timestampMs === undefined ? {} : { timestamp_ms: timestampMs }),
   };
 }
 
+/** Always a list, which servers of 0.2.0 accept too. */
+function headersToJson(headers: NonNullable<HttpRecordInput["headers"]>): Json[] {
+  const toJson = (key: string, value: Bytes | null): Json => ({
+    key,
+    ...bytesToJson("value", value),
+  });
+  if (isList(headers)) return headers.map(({ key, value }) => toJson(key, value));
+  // The entries of a `Map` or of `Headers` are not properties, and would be lost.
+  if (Object.prototype.toString.call(headers) !== "[object Object]") {
+    const message = "a record's headers must be a plain object, or a list of { key, value }";
+    throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+  }
+  return Object.entries(headers).flatMap(([key, value]) =>
+    value === undefined ? [] : [toJson(key, value)],
+  );
+}
+
+function isList(value: unknown): value is readonly unknown[] {
+  return Array.isArray(value);
+}
+
 /** Throws `INTERNAL` if the server's record is malformed. */
-export function recordFromJson(json: unknown): ReadRecord {
+export function recordFromJson(json: unknown, source: TopicPartition): ReadRecord {
   const { offset, timestamp_ms: timestampMs, headers = [] } = asObject(json);
   if (!Number.isSafeInteger(offset) || typeof timestampMs !== "number" || !Array.isArray(headers)) {
     throw unreadable();
   }
-  return readable({
+  const record = readable({
     offset: offset as number,
     timestampMs,
     key: bytesFromJson(asObject(json), "key"),
@@ -62,6 +93,7 @@ export function recordFromJson(json: unknown): ReadRecord {
       value: bytesFromJson(asObject(header), "value"),
     })),
   });
+  return located(record, source);
 }
 
 /** Throws `INTERNAL` if the server's response is not JSON. */

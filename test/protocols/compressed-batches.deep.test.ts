@@ -73,6 +73,8 @@ test("every reader gets large batches and oversized records", async (t) => {
   await using client = connect(server.rpcAddress);
   const page = connectBrowser(`http://${server.httpAddress}`).topic("t");
   assertAll(await ndjson(server));
+  const whole = page.topic("t", { partition: "all" });
+  assert.deepEqual(await digestsOf(whole.records()), expected);
   for (const reader of [client.topic("t"), page]) {
     assert.deepEqual(await digestsOf(reader.records()), expected);
     for (const at of [3, 4, 7]) assert.equal(digestOf(await reader.read(at)), expected[at]);

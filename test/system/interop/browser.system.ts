@@ -44,6 +44,19 @@ try {
   report.leads = (await log.servers()).servers.map(({ isLeader }) => isLeader);
   const refused = await log.produce({ value: "x" }, { expectedOffset: 0 }).catch((error) => error);
   report.refused = [refused instanceof ProglogError, refused.code, refused.notAppended];
+  await log.createTopic("orders", { partitions: 8 });
+  const orders = log.topic("orders", { partition: "all" });
+  const partitions = new Set();
+  await orders.produce({ value: "first" });
+  // Records without a key change their partition with each request.
+  for await (const { partition } of orders.records({ follow: true, limit: 8 })) {
+    if (partitions.add(partition).size < 8) await orders.produce({ value: "next" });
+  }
+  report.partitions = [...partitions].sort();
+  report.warnings = 0;
+  console.warn = () => (report.warnings += 1);
+  await log.topic("orders").read(0);
+  await log.topic("orders").offsets();
   const other = connect(new URLSearchParams(location.search).get("closed"), { attemptsMax: 1 });
   report.closed = (await other.offsets().catch((error) => error)).code;
 } catch (error) {
@@ -168,6 +181,8 @@ test("a page in Chromium appends, reads and follows", needsBrowser, async (t) =>
     next: 5,
     leads: [true],
     refused: [true, "OFFSET_MISMATCH", true],
+    partitions: [0, 1, 2, 3, 4, 5, 6, 7],
+    warnings: 1,
     closed: "UNAVAILABLE",
   });
 });

@@ -1,0 +1,99 @@
+/** Creates, changes, describes and deletes topics. */
+import { checkTopicName, ProglogError, type TopicInfo, unknownOptions } from "../base/index.ts";
+import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
+import { asObject, type Json, unreadable } from "./record-json.ts";
+
+export interface ChangeTopicOptions extends SignalOptions {
+  /** The number of partitions; it cannot decrease. Default for a new topic: 1. */
+  readonly partitions?: number | undefined;
+  /** The age and the size of a partition beyond which records are deleted; `Infinity`: no limit. */
+  readonly retention?:
+    { readonly ms?: number | undefined; readonly bytes?: number | undefined } | undefined;
+  /** With Kafka's names, such as `cleanup.policy`. */
+  readonly settings?: TopicInfo["settings"] | undefined;
+}
+
+export interface CreateTopicOptions extends ChangeTopicOptions {
+  /** If the topic exists, leave it as it is. */
+  readonly ifMissing?: boolean | undefined;
+}
+
+const OF_CHANGE: Readonly<Record<keyof ChangeTopicOptions, true>> = {
+  partitions: true,
+  retention: true,
+  settings: true,
+  signal: true,
+};
+const OF_CREATION: Readonly<Record<keyof CreateTopicOptions, true>> = {
+  ...OF_CHANGE,
+  ifMissing: true,
+};
+
+export async function createTopic(
+  endpoint: Endpoint,
+  name: string,
+  options: CreateTopicOptions,
+): Promise<{ readonly created: boolean }> {
+  refuseUnknownOptions("createTopic()", options, OF_CREATION);
+  const { partitions, retention, settings, ifMissing, signal } = options;
+  const body = toJson({ partitions, retention, settings, if_missing: ifMissing });
+  const { created } = await endpoint.post(pathOf("/v1/topics", name), body, signal);
+  return { created: created === true };
+}
+
+export async function changeTopic(
+  endpoint: Endpoint,
+  name: string,
+  options: ChangeTopicOptions,
+): Promise<void> {
+  refuseUnknownOptions("changeTopic()", options, OF_CHANGE);
+  const { partitions, retention, settings, signal } = options;
+  const body = toJson({ partitions, retention, settings });
+  await endpoint.post(pathOf("/v1/topics/change", name), body, signal);
+}
+
+export async function deleteTopic(
+  endpoint: Endpoint,
+  name: string,
+  { signal }: SignalOptions,
+): Promise<void> {
+  await endpoint.post(pathOf("/v1/topics/delete", name), "{}", signal);
+}
+
+export async function describeTopic(
+  endpoint: Endpoint,
+  name: string,
+  { signal }: SignalOptions,
+): Promise<TopicInfo> {
+  return topicFromJson(await endpoint.get(pathOf("/v1/topics/describe", name), signal, bodyOf));
+}
+
+export function topicFromJson(topic: Json): TopicInfo {
+  const { name, id, settings, partitions } = topic;
+  if (!Array.isArray(partitions)) throw unreadable();
+  return {
+    name: String(name),
+    id: String(id),
+    settings: asObject(settings) as TopicInfo["settings"],
+    partitions: partitions.map((each: unknown) => {
+      const { lowest, next, size_bytes: sizeBytes } = asObject(each);
+      return { lowest: Number(lowest), next: Number(next), sizeBytes: Number(sizeBytes) };
+    }),
+  };
+}
+
+/** JSON has no `Infinity`: the API writes −1 for no limit. */
+function toJson(fields: Json): string {
+  return JSON.stringify(fields, (_, value: unknown) => (value === Infinity ? -1 : value));
+}
+
+function pathOf(route: string, name: string): string {
+  checkTopicName(name);
+  return `${route}?topic=${name}`;
+}
+
+function refuseUnknownOptions(...given: Parameters<typeof unknownOptions>): void {
+  const problem = unknownOptions(...given);
+  if (problem === undefined) return;
+  throw new ProglogError("INVALID_ARGUMENT", problem, { notAppended: true });
+}

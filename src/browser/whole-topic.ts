@@ -1,0 +1,196 @@
+import { ALL_PARTITIONS, type ClosableStream, limits, ProglogError } from "../base/index.ts";
+import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
+import { type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
+import {
+  asObject,
+  type HttpRecordInput,
+  type ReadRecord,
+  recordFromJson,
+  recordToJson,
+  unreadable,
+} from "./record-json.ts";
+import { type StreamOptions, streamOf } from "./record-stream.ts";
+import { Retries } from "./retries.ts";
+
+/** Where a record was appended. */
+export interface PartitionAnswer {
+  readonly partition: number;
+  readonly offset: number;
+}
+
+export interface TopicRecordsOptions extends StreamOptions {
+  /**
+   * Default: `start`. A list has one offset for each partition, as `position` of an earlier stream;
+   * further partitions begin at their start.
+   */
+  readonly from?: "start" | "end" | Date | readonly number[] | undefined;
+}
+
+export interface TopicStream extends ClosableStream<ReadRecord> {
+  /** The next offset of each partition. Undefined until the stream has asked the server for its start. */
+  readonly position: readonly number[] | undefined;
+}
+
+/** The id with which the server ends a complete stream. */
+const LAST_OF_ALL = "end";
+
+/** All partitions of a topic. Records have an order within their partition only. */
+export class WholeTopic {
+  readonly #endpoint: Endpoint;
+  readonly #name: string;
+  readonly #query: string;
+  readonly #create: boolean;
+
+  /** @private Use `log.topic(name, { partition: "all" })`. */
+  constructor(endpoint: Endpoint, name: string, create: boolean) {
+    this.#endpoint = endpoint;
+    this.#name = name;
+    this.#query = `topic=${name}&partition=${ALL_PARTITIONS}`;
+    this.#create = create;
+  }
+
+  /**
+   * Appends one record to the partition of its key; resolves when it is durable. If the call fails and
+   * `error.notAppended` is false, the record may have been appended.
+   */
+  async produce(record: HttpRecordInput, options: SignalOptions = {}): Promise<PartitionAnswer> {
+    const [answer] = await this.produceAll([record], options);
+    return answer as PartitionAnswer;
+  }
+
+  /** Appends all records or none. The answers are in the order of the records. */
+  async produceAll(
+    records: readonly HttpRecordInput[],
+    options: SignalOptions = {},
+  ): Promise<readonly PartitionAnswer[]> {
+    if ("expectedOffset" in options && options.expectedOffset !== undefined) {
+      const message = 'expectedOffset applies to one partition: give its number instead of "all"';
+      throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+    }
+    const endpoint = this.#endpoint;
+    const path = `/v1/records?${this.#query}${this.#create ? "&create=true" : ""}`;
+    const body = JSON.stringify({
+      records: records.map((one) => recordToJson(one, endpoint.warnings)),
+    });
+    const json = await endpoint.post(path, body, options.signal);
+    const { offsets, partitions, topic_epoch: topicEpoch = 0 } = json;
+    if (!Array.isArray(offsets) || !Array.isArray(partitions)) throw unreadable();
+    return offsets.map((offset: number, index) => {
+      const partition = Number(partitions[index]);
+      const end = { next: offset + 1, topicEpoch: Number(topicEpoch) };
+      endpoint.acknowledged({ topic: this.#name, partition }, end);
+      return { partition, offset };
+    });
+  }
+
+  /** The offsets of each partition. */
+  async offsets(options: OffsetsOptions = {}): Promise<readonly Offsets[]> {
+    return (await this.#offsets(options)).partitions;
+  }
+
+  /**
+   * The records of all partitions, each once, over one connection: up to their current ends, or with
+   * `follow: true` also new ones, including those of partitions that are added.
+   */
+  records(options: TopicRecordsOptions = {}): TopicStream {
+    const position: number[] = [];
+    const stream = streamOf(options, (signal) => this.#read({ ...options, signal }, position));
+    return Object.defineProperty(stream, "position", {
+      get: () => (position.length === 0 ? undefined : [...position]),
+    }) as TopicStream;
+  }
+
+  async *#read(
+    options: TopicRecordsOptions,
+    position: number[],
+  ): AsyncGenerator<ReadRecord, void, undefined> {
+    const { follow = false, signal, limit = Infinity } = options;
+    const epoch = await this.#resolve(options, position);
+    const retries = new Retries(
+      follow ? limits.followRetryAttemptsMax : this.#endpoint.attemptsMax,
+    );
+    // A stream that ends must not end early because it reaches a server that is behind.
+    let mustBeFresh = !follow && this.#endpoint.hasAppendedTo(this.#name);
+    for (let left = limit; left > 0; mustBeFresh = !follow) {
+      const beganMs = performance.now();
+      const path =
+        `/v1/records?${this.#query}${epoch}&offset=${position.join(".")}&follow=${follow}&event_ids=false` +
+        `${Number.isFinite(left) ? `&limit=${left}` : ""}${mustBeFresh ? "&linearizable=true" : ""}`;
+      let lastId = "";
+      try {
+        for await (const json of this.#endpoint.events(path, signal, (id) => (lastId = id))) {
+          const record = this.#recordOf(json);
+          const { partition, offset } = record;
+          // Partitions that were added begin at 0.
+          while (position.length <= partition) position.push(0);
+          if (offset < (position[partition] as number)) {
+            const message = `the server sent offset ${offset} of partition ${partition} again`;
+            throw new ProglogError("INTERNAL", message);
+          }
+          position[partition] = offset + 1;
+          left -= 1;
+          retries.reset();
+          yield record;
+        }
+        if (lastId === LAST_OF_ALL || left <= 0) return;
+        throw new ProglogError("UNAVAILABLE", "the server ended the stream");
+      } catch (caught) {
+        // As for one partition, a long-lived stream counts as progress.
+        if (follow && performance.now() - beganMs > limits.sseHeartbeatMs) retries.reset();
+        await retries.failed(this.#endpoint.errorOf(caught, signal), signal);
+      }
+    }
+  }
+
+  /**
+   * Fills `position` with the start. Returns the query parameter that excludes a later topic with the
+   * same name, whose offsets would mean other records.
+   */
+  async #resolve(
+    { from = "start", signal }: TopicRecordsOptions,
+    position: number[],
+  ): Promise<string> {
+    const isList =
+      Array.isArray(from) && from.every((one) => Number.isSafeInteger(one) && one >= 0);
+    if (!isList && from !== "start" && from !== "end" && !(from instanceof Date)) {
+      const message = `"from" of a whole topic must be "start", "end", a Date, or a list with an offset for each partition`;
+      throw new ProglogError("INVALID_ARGUMENT", message);
+    }
+    const timestampMs = from instanceof Date ? from.getTime() : undefined;
+    const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal });
+    if (isList) position.push(...(from as readonly number[]));
+    for (const { lowest, next, atTimestamp } of partitions.slice(position.length)) {
+      position.push(isList || from === "start" ? lowest : (atTimestamp ?? next));
+    }
+    return topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`;
+  }
+
+  #recordOf(json: unknown): ReadRecord {
+    const { partition } = asObject(json);
+    const isKnown =
+      typeof partition === "number" && partition >= 0 && partition < limits.topicPartitionsMax;
+    if (!isKnown) throw unreadable();
+    return recordFromJson(json, { topic: this.#name, partition });
+  }
+
+  #offsets({
+    timestampMs,
+    signal,
+  }: OffsetsOptions): Promise<{ readonly partitions: Offsets[]; readonly topicEpoch: number }> {
+    const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
+    // The server may be behind the page's own appends.
+    const fresh = this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
+    return this.#endpoint.get(
+      `/v1/offsets?${this.#query}${time}${fresh}`,
+      signal,
+      async (answer) => {
+        const { partitions, topic_epoch: topicEpoch = 0 } = await bodyOf(answer);
+        if (!Array.isArray(partitions)) throw unreadable();
+        return {
+          partitions: partitions.map((each: unknown) => offsetsFromJson(asObject(each))),
+          topicEpoch: Number(topicEpoch),
+        };
+      },
+    );
+  }
+}
