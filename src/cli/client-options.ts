@@ -44,32 +44,51 @@ export function addressOption(text: string): Option {
 
 /** The topic of a command; default: `default`. */
 export interface TopicChoice {
-  readonly topic?: string;
-  readonly partition?: number;
+  readonly topic?: string | undefined;
+  readonly partition?: number | undefined;
 }
 
 /** The same for commands that can work on a whole topic. */
 export interface PartitionsChoice {
-  readonly topic?: string;
-  readonly partition?: number | typeof ALL_PARTITIONS;
+  readonly topic?: string | undefined;
+  readonly partition?: number | typeof ALL_PARTITIONS | undefined;
 }
 
-/** For commands that work on one partition. */
-export function addTopicOptions(command: Command): void {
+/** The topic as the argument of a command, or as `--topic`. The action finds it in its options. */
+export function addTopicArgument(command: Command, hint = ""): void {
   command
-    .addOption(topicOption(`topic (default: ${DEFAULT_TOPIC})`))
-    .addOption(partitionOption("partition of the topic, from 0 (default: 0)"));
+    .argument("[topic]", `name of the topic (default: ${DEFAULT_TOPIC})`, (text) => {
+      try {
+        return topicName(text);
+      } catch (error) {
+        throw new InvalidArgumentError(`${(error as Error).message}${hint}`);
+      }
+    })
+    .addOption(topicOption("the same as the argument"))
+    .hook("preAction", () => {
+      const [argument] = command.args;
+      const { topic = argument } = command.opts<TopicChoice>();
+      if (argument !== undefined && topic !== argument) {
+        command.error(
+          `error: two topics are given: ${argument}, and --topic ${topic}${hint && `.${hint}`}`,
+        );
+      }
+      command.setOptionValue("topic", topic);
+    });
+}
+
+/** `-K`, as in kcat. A shell passes `\t` as two characters. */
+export function keySeparatorOption(text: string): Option {
+  return new Option("-K, --key-separator <text>", `${text}; \\t is a tab`).argParser((value) => {
+    if (value !== "" && !value.includes("\n")) return value.replaceAll("\\t", "\t");
+    throw new InvalidArgumentError("Give at least one character, and no line break.");
+  });
 }
 
 export function topicOption(text: string): Option {
   return new Option("-t, --topic <name>", text).argParser(topicName);
 }
 
-export function partitionOption(text: string): Option {
-  return new Option("-p, --partition <number>", text).argParser(wholeNumber(0, UINT32_MAX));
-}
-
-/** Like `partitionOption`, and accepts `all`. */
 export function partitionsOption(text: string): Option {
   return new Option(`-p, --partition <number|${ALL_PARTITIONS}>`, text).argParser((value) => {
     if (value === ALL_PARTITIONS) return value;
@@ -104,7 +123,8 @@ export function topicName(text: string): string {
 
 /** The records of the chosen topic. */
 export function topicOf(client: Client, { topic, partition }: TopicChoice, create = false): Topic {
-  if (topic !== undefined) return client.topic(topic, { partition, ...(create && { create }) });
+  // The commands say in their own words that no partition means 0, so the client need not.
+  if (topic !== undefined) return client.topic(topic, { partition: partition ?? 0, create });
   if (partition === undefined) return client;
   throw partitionAlone();
 }

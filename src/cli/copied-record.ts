@@ -9,6 +9,8 @@ import {
 import type { RecordInput } from "../base/index.ts";
 import { encodeLz4 } from "../compression/index.ts";
 import * as limits from "./limits.ts";
+import { noticeOnce } from "./output/notice.ts";
+import type { Context } from "./run.ts";
 
 /**
  * Prepares a record of one log for an append to another. Batches of other clients can have negative times, such as
@@ -39,4 +41,23 @@ export function oversizedBatch(record: RecordInput, place: string): Uint8Array |
     "RECORD_TOO_LARGE",
     `${place} has ${bytes} bytes and ${headers} headers, and does not fit into an lz4 batch of ${limits.batchBytesMax} bytes: erase it in the original to copy the rest`,
   );
+}
+
+/** Within a JSON string, the quotes would be escaped. */
+const PARTITION_FIELD = Buffer.from(',"partition":');
+
+/** Says once that the JSON lines of `consume --partition all` do not return to their partitions. */
+export function watchOrigins(context: Context): (line: Uint8Array, place: string) => void {
+  const warn = noticeOnce(context);
+  return (line, place) => {
+    const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
+    const at = bytes.indexOf(PARTITION_FIELD);
+    if (at < 0) return;
+    // A header of this name is followed by a string or null.
+    const start = at + PARTITION_FIELD.length;
+    if (!/^\d/.test(bytes.toString("latin1", start, start + 1))) return;
+    warn(
+      `${place}: "topic" and "partition" of records are ignored; mirror, and log export with log import, keep the partitions`,
+    );
+  };
 }

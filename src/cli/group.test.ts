@@ -60,7 +60,12 @@ test("the commands about groups, from the list to the deletion", async () => {
     topic: "orders",
     partitions,
   });
-  assert.equal(await run("delete", "readers"), "readers was deleted\n");
+  await run("reset", "readers", "-t", "orders", "-p", "all", "--to", "3");
+  assert.deepEqual(await group(server, "delete", "readers"), {
+    code: 0,
+    stdout: "readers was deleted\n",
+    stderr: "proglog: it had 1 committed offset: orders/0 at 3\n",
+  });
   assert.equal(await run("list"), "there are no consumer groups\n");
 });
 
@@ -73,7 +78,7 @@ test("wrong commands about groups say what to change", async () => {
     [
       [...reset, "--to", "9"],
       1,
-      /partition 0 of orders has no offset 9; the log has offsets 0 to 2/,
+      /partition 0 of orders has no offset 9: give one from 0 to 3, which is its end\n/,
     ],
     [[...reset, "--to", "soon"], 2, /Give start, end, an offset, or a time like/],
     [[...reset, "--to", "end", "--partition", "4294967296"], 2, /number of at most 4294967295/],

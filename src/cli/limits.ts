@@ -1,5 +1,19 @@
+import { partitionsMax, topicSettingsBytesMax } from "../api/limits.ts";
+
 export * from "../api/limits.ts";
 export * from "../auth/limits.ts";
 
 /** The time to write the last log lines when the process stops. */
 export const lastLinesTimeoutMs = 2_000;
+
+/** A line of an export that describes a topic. Each byte of its settings can become an escape of six characters. */
+export const exportMarkBytesMax: number = 8 * topicSettingsBytesMax;
+/** The partitions of an export. A log can have a few more than `partitionsMax`, in its reserve. */
+export const exportPartitionsMax: number = 2 * partitionsMax;
+
+/** Partitions of a topic that `mirror` follows with a stream each. It copies the others in turns. */
+export const mirrorStreamsMax = 16;
+/** Partitions whose turn it is at the same time. Each has a read window and the buffer of a producer. */
+export const mirrorTurnsMax = 16;
+/** How often `mirror` looks for added partitions, and for new records in those without a stream. */
+export const mirrorPollMs = 500;

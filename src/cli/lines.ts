@@ -8,6 +8,9 @@ export const JSON_LINE_BYTES_MAX: number = 6 * limits.recordBytesMax + 64 * 1024
 /** Initial size of the buffer for an incomplete line. */
 const BEGINNING_BYTES_MIN = 1024;
 
+/** A function if the lines so far decide how long the next may be. */
+type LineLimit = number | (() => number);
+
 /**
  * Splits a text into lines, in UTF-8 and without a byte-order mark. `name` begins error messages about the encoding.
  * If the first line ends with a carriage return, the file is from Windows, and that of each line is removed.
@@ -15,7 +18,7 @@ const BEGINNING_BYTES_MIN = 1024;
 export async function* readTextLines(
   chunks: AsyncIterable<Uint8Array>,
   name: string,
-  lineBytesMax: number,
+  lineBytesMax: LineLimit,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   let hasReturns: boolean | undefined;
   for await (const line of readLines(textChunks(chunks, name), lineBytesMax)) {
@@ -31,13 +34,14 @@ export async function* readTextLines(
  */
 export async function* readLines(
   chunks: AsyncIterable<Uint8Array>,
-  lineBytesMax: number,
+  lineBytesMax: LineLimit,
 ): AsyncGenerator<Uint8Array, void, undefined> {
   const beginning = new Beginning();
   let lineNumber = 1;
   const check = (more: number): void => {
-    if (beginning.length + more <= lineBytesMax) return;
-    const message = `line ${lineNumber} is longer than ${lineBytesMax} bytes`;
+    const bytesMax = typeof lineBytesMax === "number" ? lineBytesMax : lineBytesMax();
+    if (beginning.length + more <= bytesMax) return;
+    const message = `line ${lineNumber} is longer than ${bytesMax} bytes`;
     throw new ProglogError("RECORD_TOO_LARGE", message);
   };
   for await (const chunk of chunks) {

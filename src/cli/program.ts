@@ -38,7 +38,7 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
     load: () => import("./commands/consume.ts"),
   },
   topic: {
-    description: "create, list, change and delete topics",
+    description: "create, list, describe, change and delete topics",
     load: () => import("./commands/topic.ts"),
   },
   group: {
@@ -63,7 +63,7 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
     load: () => import("./commands/kafka-user.ts"),
   },
   log: {
-    description: "verify, dump, export or import the log of a stopped server",
+    description: "verify or dump the log of a stopped server; export and import topics",
     load: () => import("./commands/log.ts"),
   },
   mirror: {

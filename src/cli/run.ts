@@ -1,5 +1,5 @@
 import type { Readable } from "node:stream";
-import { ProglogError } from "../base/index.ts";
+import { outOfRangeMessage, ProglogError } from "../base/index.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
 import type { EndSignal, Host } from "./host.ts";
 import * as limits from "./limits.ts";
@@ -159,9 +159,9 @@ function linesOf({ code, message, cause, details: { lowest, highest } }: Proglog
   if (cause instanceof AggregateError && code === "CONFIGURATION") {
     return cause.errors.map((problem) => ProglogError.from(problem).message);
   }
-  if (code !== "OFFSET_OUT_OF_RANGE" || lowest === undefined || highest === undefined) {
-    return [message];
-  }
+  // Other messages name their own range.
+  const lacksRange = code === "OFFSET_OUT_OF_RANGE" && message.includes(outOfRangeMessage(""));
+  if (!lacksRange || lowest === undefined || highest === undefined) return [message];
   return [`${message}; the log has ${offsetsInWords(Number(lowest), Number(highest) + 1)}`];
 }
 

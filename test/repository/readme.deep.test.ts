@@ -18,7 +18,13 @@ import { root } from "../support/root.ts";
 import { needsCurl } from "../support/sessions.ts";
 import { differs, findSnippets, findShellComments, type Snippet } from "./snippets.ts";
 
-const DOCUMENTS = ["README.md", "docs/client.md", "docs/api.md", "docs/kafka.md"];
+const DOCUMENTS = [
+  "README.md",
+  "docs/client.md",
+  "docs/api.md",
+  "docs/kafka.md",
+  "docs/command-line.md",
+];
 
 const TSCONFIG = {
   compilerOptions: {
@@ -98,6 +104,7 @@ for (const document of DOCUMENTS) {
       writeFileSync(join(folder, fileOf(snippet)), addressed(snippet.text, server));
     }
     await t.test("the types are correct", () => {
+      if (!snippets.some(({ language }) => language === "ts")) return;
       runProgram(process.execPath, ["node_modules/typescript/bin/tsc", "-p", "."], { cwd: folder });
     });
     for (const snippet of snippets) {

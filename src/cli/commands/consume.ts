@@ -1,40 +1,58 @@
 import { Option } from "commander";
 import type { Command } from "commander";
-import { recordToJson } from "../../api/index.ts";
-import { ProglogError } from "../../base/index.ts";
-import type { Client, LogRecord, Position, Topic } from "../../client/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
+import type { Client, LogRecord, Position, RecordsOptions, Topic } from "../../client/index.ts";
 import {
   addClientOptions,
   addressOf,
-  addTopicOptions,
+  addTopicArgument,
   connectTo,
   connectToFollow,
+  formatOption,
+  keySeparatorOption,
+  partitionsOption,
   position,
   POSITIONS,
   topicOf,
   wholeNumber,
 } from "../client-options.ts";
-import type { ClientOptions, TopicChoice } from "../client-options.ts";
+import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
+import { printerOf, RECORD_FORMATS } from "../output/record-printer.ts";
+import type { RecordFormat } from "../output/record-printer.ts";
 import type { Context, Run } from "../run.ts";
+import { noticeOfPartitions } from "../topic-shape.ts";
 
-type Format = "value" | "json" | "base64";
-
-interface ConsumeOptions extends ClientOptions, TopicChoice {
+interface ConsumeOptions extends ClientOptions, PartitionsChoice {
   readonly from: Position;
+  readonly last?: number;
   readonly follow?: boolean;
   readonly stale?: boolean;
   readonly limit?: number;
-  readonly format?: Format;
+  readonly format?: RecordFormat;
+  readonly keySeparator?: string;
 }
+
+/** What all partitions are read with. */
+type Reading = Pick<RecordsOptions, "follow" | "limit" | "consistency"> & {
+  readonly signal: AbortSignal;
+};
 
 export function define(command: Command, run: Run): void {
   addClientOptions(command);
-  addTopicOptions(command);
+  addTopicArgument(command);
   command
     .addOption(
-      new Option("--from <position>", `first record: ${POSITIONS}`)
+      partitionsOption("partition of the topic, from 0; all: the whole topic (default: 0)"),
+    )
+    .addOption(
+      new Option("--from <position>", `first record of each partition: ${POSITIONS}`)
         .argParser(position)
         .default("start"),
+    )
+    .addOption(
+      new Option("--last <records>", "begin with the last so many records of each partition")
+        .argParser(wholeNumber(0))
+        .conflicts("from"),
     )
     .option("-f, --follow", "continue with new records until Ctrl-C")
     .option(
@@ -43,38 +61,48 @@ export function define(command: Command, run: Run): void {
     )
     .option("-n, --limit <records>", "stop after this many records", wholeNumber(0))
     .addOption(
-      new Option(
-        "--format <format>",
-        "format of the output: value prints each value as it is; json and base64 print a line for each record; only json distinguishes a null value from an empty one (default: value)",
-      )
-        .choices(["value", "json", "base64"])
-        .default(undefined, "value"),
+      formatOption(
+        "value prints each value as it is; the others print a line for each record; columns: partition, offset, key and value, separated by tabs; only json distinguishes null from empty (default: value)",
+        RECORD_FORMATS,
+      ),
     )
+    .addOption(keySeparatorOption("print the key and this text before each value"))
     .option("--json", "the same as --format json")
-    .action(async (options: ConsumeOptions) => {
-      await run(options, (context) => consume(context, options));
+    .action(async (_topic: unknown, options: ConsumeOptions) => {
+      const { format = options.json === true ? "json" : "value", keySeparator } = options;
+      if (keySeparator !== undefined && (format === "json" || format === "columns")) {
+        command.error(`error: --format ${format} has the keys: leave out --key-separator`);
+      }
+      await run(options, (context) => consume(context, options, format));
     });
 }
 
 /** Succeeds at the end of the log. With `--follow`, a signal to end is a success too. */
-async function consume(context: Context, options: ConsumeOptions): Promise<undefined> {
+async function consume(
+  context: Context,
+  options: ConsumeOptions,
+  format: RecordFormat,
+): Promise<undefined> {
   const { signal, out } = context;
-  const { from, follow = false, limit = Infinity } = options;
+  const { topic = DEFAULT_TOPIC, partition, follow = false, limit = Infinity } = options;
   // The output may be a backup, so it must be complete even if the server is behind the leader.
   const consistency = follow || options.stale === true ? "stale" : "linearizable";
-  const print = PRINTERS[options.format ?? (context.json ? "json" : "value")];
+  const reading: Reading = { follow, limit, signal, consistency };
+  const isWhole = partition === ALL_PARTITIONS;
+  const print = printerOf(out, format, options.keySeparator, isWhole ? topic : undefined);
   const address = addressOf(context, options);
   if (follow) context.endWithReader();
   try {
     await using client = follow
       ? await connectToFollow(context, address, options)
       : connectTo(context, address, options);
-    const log = topicOf(client, options);
-    if (follow && typeof from === "number") await warnOfWait(context, log, from);
-    if (options.partition === undefined) await warnOfPartitions(context, client, options.topic);
     try {
-      for await (const record of log.records({ from, follow, limit, signal, consistency })) {
-        print(context, record);
+      const records: AsyncIterable<LogRecord & { readonly partition?: number }> = isWhole
+        ? await wholeTopic(client, topic, options, reading)
+        : await onePartition(context, client, options, reading);
+      const chosen = typeof partition === "number" ? partition : 0;
+      for await (const record of records) {
+        print(record, record.partition ?? chosen);
         if (out.isFull) await out.flush();
       }
     } catch (error) {
@@ -86,31 +114,48 @@ async function consume(context: Context, options: ConsumeOptions): Promise<undef
   return undefined;
 }
 
+async function onePartition(
+  context: Context,
+  client: Client,
+  { topic, partition, from, last }: ConsumeOptions,
+  reading: Reading,
+): Promise<AsyncIterable<LogRecord>> {
+  const log = topicOf(client, {
+    topic,
+    partition: partition === ALL_PARTITIONS ? undefined : partition,
+  });
+  const { follow, consistency, signal } = reading;
+  if (follow === true && typeof from === "number") await warnOfWait(context, log, from);
+  if (topic !== undefined && partition === undefined) {
+    const remedy = "--partition all reads the whole topic";
+    await noticeOfPartitions(context, client, topic, remedy);
+  }
+  if (last === undefined) return log.records({ ...reading, from });
+  const { lowest, next } = await log.offsets({ consistency, signal });
+  return log.records({ ...reading, from: Math.max(lowest, next - last) });
+}
+
+async function wholeTopic(
+  client: Client,
+  name: string,
+  { from, last }: ConsumeOptions,
+  reading: Reading,
+): Promise<AsyncIterable<LogRecord & { readonly partition: number }>> {
+  const log = client.topic(name, { partition: ALL_PARTITIONS });
+  if (last === undefined && typeof from !== "number") return log.records({ ...reading, from });
+  const { consistency, signal } = reading;
+  const offsets = (await log.offsets({ consistency, signal })).map(({ lowest, next }) =>
+    typeof from === "number" ? from : Math.max(lowest, next - (last ?? 0)),
+  );
+  return log.records({ ...reading, from: offsets });
+}
+
 /** An offset beyond the end is often a mistake, such as an offset of another log or a time in milliseconds. */
 async function warnOfWait(context: Context, log: Topic, from: number): Promise<void> {
   const { next } = await log.offsets({ signal: context.signal });
   if (from <= next || context.json) return;
   const sentence = `offset ${from} does not exist yet (the next offset is ${next}): waiting for it`;
   context.terminal.warn(sentence);
-}
-
-/** Without `--partition`, only the first partition is read, which looks like lost records. */
-async function warnOfPartitions(
-  { signal, terminal, json }: Context,
-  client: Client,
-  name: string | undefined,
-): Promise<void> {
-  if (name === undefined || json) return;
-  try {
-    for await (const topic of client.topics({ prefix: name, signal })) {
-      const count = topic.partitions.length;
-      if (topic.name !== name || count === 1) return;
-      terminal.warn(`this is partition 0 of ${count}: choose another with --partition`);
-      return;
-    }
-  } catch {
-    // The read itself reports the error, if it has one too.
-  }
 }
 
 /** Without a leader, no server knows the end of the log, and the call times out without a reason. */
@@ -124,12 +169,3 @@ async function explained(client: Client, caught: unknown, signal: AbortSignal): 
   const { code, details } = error;
   return new ProglogError(code, message, { cause: error, details });
 }
-
-const PRINTERS: Readonly<Record<Format, (context: Context, record: LogRecord) => void>> = {
-  value: ({ out }, { value }) => {
-    if (value !== null) out.write(value);
-    out.write("\n");
-  },
-  base64: ({ out }, { value }) => out.line(Buffer.from(value ?? []).toString("base64")),
-  json: ({ out }, record) => out.line(recordToJson(record)),
-};

@@ -1,11 +1,13 @@
 import { Option } from "commander";
 import type { Command } from "commander";
-import { printable } from "../../base/index.ts";
+import { ALL_PARTITIONS, printable } from "../../base/index.ts";
 import type { ClusterClient, GroupDetails, GroupSummary, Position } from "../../client/index.ts";
-import { position, POSITIONS, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
+import { partitionsOption, position, POSITIONS, topicOption } from "../client-options.ts";
+import type { PartitionsChoice } from "../client-options.ts";
 import { addOperatorCommand, clientOf } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
 import { counted } from "../output/counted.ts";
+import { namesInWords } from "../output/names.ts";
 import { table } from "../output/table.ts";
 import type { Context, Run } from "../run.ts";
 
@@ -16,7 +18,8 @@ const RESET_HEADINGS = ["topic", "partition", "old offset", "new offset"];
 /** Stands for a value that does not exist. */
 const NONE = "-";
 
-type GroupOptions = Omit<OperatorOptions, "to"> & { readonly to?: Position };
+type GroupOptions = Omit<OperatorOptions, "to" | keyof PartitionsChoice> &
+  PartitionsChoice & { readonly to?: Position };
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -67,7 +70,12 @@ export function define(command: Command, run: Run): void {
     "reset",
     "change the committed offsets of a group without members",
     async ({ signal, json, out }, cluster, { topic = "", partition, to = "start" }, group) => {
-      const request = { group, topic, partition, to };
+      const request = {
+        group,
+        topic,
+        partition: partition === ALL_PARTITIONS ? undefined : partition,
+        to,
+      };
       const { partitions } = await cluster.ask("ResetGroup", request, { signal });
       if (json) {
         out.json({ group, topic, partitions });
@@ -81,12 +89,8 @@ export function define(command: Command, run: Run): void {
   );
   reset
     .argument("<group>", "name of the group")
-    .requiredOption("-t, --topic <name>", "topic whose offsets are changed", topicName)
-    .option(
-      "--partition <number>",
-      "partition of the topic, from 0 (default: all partitions)",
-      wholeNumber(0, UINT32_MAX),
-    )
+    .addOption(topicOption("topic whose offsets are changed").makeOptionMandatory())
+    .addOption(partitionsOption("partition of the topic, from 0 (default: all)"))
     .addOption(
       new Option("--to <position>", `next record to process: ${POSITIONS}`)
         .argParser(position)
@@ -96,24 +100,34 @@ export function define(command: Command, run: Run): void {
       "after",
       "\nStop the consumers of the group first. The next ones continue at the new offsets.\nA time means the timestamp of the records, as for Kafka's clients.",
     );
-  add(
-    "delete",
-    "delete a group without members, with its committed offsets",
-    async ({ signal, json, out }, cluster, { topic }, group) => {
-      if (topic === undefined) await cluster.ask("DeleteGroup", { group }, { signal });
-      // A server of 0.2.0 would ignore a topic in DeleteGroup, and delete all offsets.
-      else await cluster.ask("ResetGroup", { group, topic, to: "none" }, { signal });
-      if (json) out.json({ deleted: group, topic });
-      else if (topic === undefined) out.line(`${printable(group)} was deleted`);
-      else out.line(`the offsets of ${printable(group)} for ${topic} were deleted`);
-    },
-  )
+  add("delete", "delete a group without members, with its committed offsets", deleteGroup)
     .argument("<group>", "name of the group")
-    .option(
-      "-t, --topic <name>",
-      "delete only the offsets of this topic, to which no member may subscribe",
-      topicName,
+    .addOption(
+      topicOption("delete only the offsets of this topic, to which no member may subscribe"),
     );
+}
+
+async function deleteGroup(
+  { signal, json, out, terminal }: Context,
+  cluster: ClusterClient,
+  { topic }: GroupOptions,
+  group: string,
+): Promise<void> {
+  // The deletion reports the error, if it has one too.
+  const before = await cluster.ask("DescribeGroup", { group }, { signal }).catch(() => undefined);
+  if (topic === undefined) await cluster.ask("DeleteGroup", { group }, { signal });
+  // A server of 0.2.0 would ignore a topic in DeleteGroup, and delete all offsets.
+  else await cluster.ask("ResetGroup", { group, topic, to: "none" }, { signal });
+  const offsets = before?.partitions
+    .filter((each) => each.committed !== null && (topic ?? each.topic) === each.topic)
+    .map(({ topic: name, partition, committed }) => ({ topic: name, partition, committed }));
+  if (json) out.json({ deleted: group, topic, offsets });
+  else if (topic === undefined) out.line(`${printable(group)} was deleted`);
+  else out.line(`the offsets of ${printable(group)} for ${topic} were deleted`);
+  if (json || offsets === undefined) return;
+  const places = offsets.map((each) => `${each.topic}/${each.partition} at ${each.committed}`);
+  const count = `${before?.omitted === 0 ? "" : "at least "}${counted(offsets.length, "committed offset")}`;
+  terminal.say(`it had ${count}${places.length === 0 ? "" : `: ${namesInWords(places)}`}`);
 }
 
 /** Prints one JSON object for each group, or a table. */

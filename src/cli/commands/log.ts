@@ -1,11 +1,13 @@
 import { Option } from "commander";
 import type { Command } from "commander";
-import { DEFAULT_TOPIC } from "../../base/index.ts";
 import {
+  addressOption,
+  formatOption,
+  partitionsOption,
   position,
   POSITIONS,
-  serverAddress,
   timeoutOption,
+  topicOption,
   wholeNumber,
 } from "../client-options.ts";
 import { dump } from "../offline/log-dump.ts";
@@ -29,69 +31,94 @@ export function define(command: Command, run: Run): void {
   );
   command
     .command(`verify ${DIRECTORY}`)
-    .description("read the whole log and report damage; the exit code is 1 if there is any")
+    .description(
+      "read all topics, count their records and report damage; the exit code is 1 if there is any",
+    )
     .option("--json", "print one JSON object")
     .action(async (directory: string, options: CommonOptions) => {
       await run(options, (context) => verify(context, directory));
     });
   command
     .command(`dump ${DIRECTORY}`)
-    .description("print each entry of the log as a JSON line")
+    .description("print each entry of the log, for all topics, as a JSON line")
     .option("--records", "include the records of each entry")
     .option("--json", "print errors as JSON; the entries are always JSON lines")
     .action(async (directory: string, options: DumpOptions & CommonOptions) => {
       await run(options, (context) => dump(context, directory, options));
     });
+  defineExport(command.command("export [data-directory]"), run);
+  defineImport(command.command("import [file]"), run);
+}
+
+function defineExport(command: Command, run: Run): void {
+  addTlsOptions(command);
   command
-    .command(`export ${DIRECTORY}`)
-    .description("write the records to standard output")
+    .description("write a partition, a topic or all topics to standard output")
+    .addOption(topicOption("export this topic (default: default)"))
     .addOption(
-      new Option("--from <position>", `first record: ${POSITIONS} (default: start)`).argParser(
-        position,
+      partitionsOption(
+        "only this partition; all: with the settings, even if the topic has one partition (default: the whole topic)",
       ),
     )
-    .addOption(formatOption())
-    .addOption(topicOption("export this topic"))
-    .addOption(partitionOption())
+    .addOption(
+      new Option("--all-topics", "export all topics with their partitions and settings").conflicts([
+        "topic",
+        "partition",
+      ]),
+    )
+    .addOption(
+      new Option(
+        "--from <position>",
+        `first record of each partition: ${POSITIONS} (default: start)`,
+      ).argParser(position),
+    )
+    .addOption(exportFormatOption())
+    .addOption(
+      addressOption("read a running cluster instead of a directory; RPC addresses of its servers"),
+    )
+    .addOption(timeoutOption())
     .option("--json", "print errors as JSON")
-    .action(async (directory: string, options: ExportOptions & CommonOptions) => {
+    .action(async (directory: string | undefined, options: ExportOptions) => {
+      if (directory === undefined && options.address === undefined) {
+        command.error("error: missing required argument 'data-directory', or --address");
+      }
       await run(options, (context) => exportLog(context, directory, options));
     });
-  const load = command.command("import [file]");
-  addTlsOptions(load);
-  load
+}
+
+function defineImport(command: Command, run: Run): void {
+  addTlsOptions(command);
+  command
     .description("append exported records from a file or from standard input")
     .option(
       "--data-dir <directory>",
       "append to this data directory, of a stopped single server or a new one",
     )
-    .option(
-      "-a, --address <host:port,…>",
-      "append to the log of a running cluster; RPC addresses of its servers",
-      serverAddress,
-    )
-    .addOption(timeoutOption())
-    .addOption(formatOption())
+    .addOption(addressOption("append to a running cluster; RPC addresses of its servers"))
     .addOption(
-      topicOption("append to this topic, which is created if it is missing; with --data-dir"),
+      topicOption(
+        "append to this topic, which is created if it is missing; of an export of all topics, import only this one (default: the topics of the export, else default)",
+      ),
     )
-    .addOption(partitionOption())
+    .addOption(
+      partitionsOption(
+        "append the export of one partition to this one; all: accept only whole topics (default: those of the export, else 0)",
+      ),
+    )
+    .option(
+      "--skip <records>",
+      "leave out the first records, which an earlier run has imported",
+      wholeNumber(0),
+    )
+    .addOption(exportFormatOption())
+    .addOption(timeoutOption())
     .option("--json", "print the number of appended records as a JSON object")
-    .action(async (file: string | undefined, options: ImportOptions & CommonOptions) => {
+    .action(async (file: string | undefined, options: ImportOptions) => {
       await run(options, (context) => importLog(context, file, options));
     });
 }
 
-function formatOption(): Option {
-  const text = "ndjson: one JSON line for each record; batches: record batches as stored";
-  return new Option("--format <format>", text).choices(["ndjson", "batches"]).default("ndjson");
-}
-
-function topicOption(text: string): Option {
-  return new Option("--topic <name>", text).default(DEFAULT_TOPIC);
-}
-
-function partitionOption(): Option {
-  const option = new Option("--partition <number>", "partition of the topic, from 0");
-  return option.default(0).argParser(wholeNumber(0));
+function exportFormatOption(): Option {
+  const text = "json: one line for each record; batches: record batches as stored";
+  return formatOption(text, ["json", "batches"]).default("json");
 }

@@ -3,28 +3,35 @@ import { addAbortSignal } from "node:stream";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { decodeBase64, readRecordLine } from "../../api/index.ts";
-import { ProglogError } from "../../base/index.ts";
-import type { Ack, RecordHeader, RecordInput } from "../../client/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
+import type { Ack, Compression, RecordHeader, RecordInput } from "../../client/index.ts";
 import {
   addClientOptions,
   addressOf,
-  addTopicOptions,
+  addTopicArgument,
   connectTo,
+  formatOption,
+  keySeparatorOption,
+  partitionsOption,
   topicOf,
 } from "../client-options.ts";
-import type { ClientOptions, TopicChoice } from "../client-options.ts";
+import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
+import { watchOrigins } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";
 import { counted } from "../output/counted.ts";
-import { quoted } from "../output/terminal.ts";
+import { noticeOnce } from "../output/notice.ts";
 import type { Context, Run } from "../run.ts";
+import { noticeOfPartitions } from "../topic-shape.ts";
 
-type Format = "lines" | "ndjson" | "base64";
+type Format = "value" | "json" | "base64";
 
-interface ProduceOptions extends ClientOptions, TopicChoice {
+interface ProduceOptions extends ClientOptions, PartitionsChoice {
   readonly create?: boolean;
+  readonly compression?: Compression;
   readonly value?: readonly string[];
   readonly key?: string;
+  readonly keySeparator?: string;
   readonly header?: readonly RecordHeader[];
   readonly format: Format;
 }
@@ -33,42 +40,51 @@ interface ProduceOptions extends ClientOptions, TopicChoice {
 const WARN_OF_SILENCE_MS = 2_000;
 
 const LINE_BYTES_MAX: Readonly<Record<Format, number>> = {
-  lines: limits.recordBytesMax,
+  value: limits.recordBytesMax,
   base64: 2 * limits.recordBytesMax,
-  ndjson: JSON_LINE_BYTES_MAX,
+  json: JSON_LINE_BYTES_MAX,
 };
 
 export function define(command: Command, run: Run): void {
   addClientOptions(command);
-  addTopicOptions(command);
+  addTopicArgument(command, " To append it as a record, use --value.");
   command
     .description("append one record for each --value, or for each line of standard input")
+    .addOption(
+      partitionsOption(
+        "partition of the topic, from 0; all: the key chooses it, as in Kafka's Java client (default: 0)",
+      ),
+    )
     .option(
       "--value <text>",
       "value of a record; can be repeated",
       gather<string>((text) => text),
     )
     .option("--create", "create the topic if it does not exist, with one partition")
-    .option("--key <text>", "key of all records that have no key of their own")
+    .option("-k, --key <text>", "key of all records that have no key of their own")
+    .addOption(keySeparatorOption("each value begins with a key, which ends at this text"))
     .option(
-      "--header <name=value>",
+      "-H, --header <name=value>",
       "header of all records that have no header of this name; can be repeated",
       gather(header),
     )
     .addOption(
+      formatOption(
+        "what each input line has: value: a value as it is; json: a record; base64: a value in base64",
+        ["value", "json", "base64"],
+      ).default("value"),
+    )
+    .addOption(
       new Option(
-        "--format <format>",
-        "what each input line has: lines: a value; ndjson: a record as JSON; base64: a value in base64",
-      )
-        .choices(["lines", "ndjson", "base64"])
-        .default("lines"),
+        "-z, --compression <codec>",
+        "compress the batches; the topic default does not accept lz4 (default: none)",
+      ).choices(["none", "gzip", "lz4"]),
     )
     .option("--json", "print each acknowledgement as a JSON line")
-    .allowExcessArguments()
-    .action(async (options: ProduceOptions) => {
-      const [word] = command.args;
-      if (word !== undefined)
-        command.error(`error: unexpected argument: use --value ${quoted(word)}`);
+    .action(async (_topic: unknown, options: ProduceOptions) => {
+      if (options.keySeparator !== undefined && options.format === "json") {
+        command.error("error: --format json has the keys: leave out --key-separator");
+      }
       await run(options, (context) => produce(context, options));
     });
 }
@@ -89,12 +105,26 @@ async function produce(context: Context, options: ProduceOptions): Promise<undef
   const acks = new Acks(context, () => failed.abort());
   const address = addressOf(context, options);
   await using client = connectTo(context, address, options);
-  const log = topicOf(client, options, options.create);
-  const producer = log.producer({ deliveryTimeoutMs: 1_000 * options.timeout });
+  const { topic, partition, create, compression } = options;
+  const log =
+    partition !== ALL_PARTITIONS
+      ? topicOf(client, { topic, partition }, create)
+      : client.topic(topic ?? DEFAULT_TOPIC, { partition, create });
+  const producer = log.producer({ deliveryTimeoutMs: 1_000 * options.timeout, compression });
   const silenceTimer = setTimeout(
     () => acks.warnOfSilence(address, options.timeout),
     WARN_OF_SILENCE_MS,
   );
+  // Not awaited here: without a server, the records would wait for two timeouts.
+  const noticed =
+    topic !== undefined && partition === undefined
+      ? noticeOfPartitions(
+          context,
+          client,
+          topic,
+          "with --partition all, the key chooses the partition",
+        )
+      : undefined;
   let isOutputClosed = false;
   try {
     for await (const record of recordsOf(context, options, signal)) {
@@ -106,8 +136,9 @@ async function produce(context: Context, options: ProduceOptions): Promise<undef
     isOutputClosed = true;
   } finally {
     // Waits for the acknowledgements. Rejects with the reason if an append failed.
-    await producer.close().finally(() => {
+    await producer.close().finally(async () => {
       clearTimeout(silenceTimer);
+      await noticed;
       acks.summarize();
     });
   }
@@ -123,16 +154,20 @@ async function* recordsOf(
   const { key, header: headers } = options;
   const common = { key: key === undefined ? undefined : Buffer.from(key), headers };
   if (options.value !== undefined) {
-    for (const value of options.value) yield { ...common, value: Buffer.from(value) };
+    const readValue = readerOf(context, "value", options.keySeparator);
+    for (const [at, value] of options.value.entries()) {
+      const record = readValue(Buffer.from(value), `--value number ${at + 1}`);
+      if (record !== undefined) yield withCommon(record, common);
+    }
     return;
   }
-  const read = READERS[options.format];
+  const read = readerOf(context, options.format, options.keySeparator);
   let lineNumber = 0;
   let isText = true;
   const input = addAbortSignal(signal, context.stdin());
   for await (const line of readTextLines(input, "standard input", LINE_BYTES_MAX[options.format])) {
     lineNumber += 1;
-    if (isText && options.format === "lines" && (!isUtf8(line) || line.includes(0))) {
+    if (isText && options.format === "value" && (!isUtf8(line) || line.includes(0))) {
       isText = false;
       warnOfEncoding(context, lineNumber);
     }
@@ -153,13 +188,29 @@ function warnOfEncoding({ terminal, json }: Context, lineNumber: number): void {
 /** Returns undefined for a line without a record. `place` names the line in errors. */
 type LineReader = (line: Uint8Array, place: string) => RecordInput | undefined;
 
-const READERS: Readonly<Record<Format, LineReader>> = {
-  lines: (value) => ({ value }),
-  base64: (line, place) => ({
-    value: decodeBase64(Buffer.from(line).toString("latin1").trim(), place),
-  }),
-  ndjson: readRecordLine,
-};
+function readerOf(context: Context, format: Format, keySeparator: string | undefined): LineReader {
+  if (format === "json") {
+    const watch = watchOrigins(context);
+    return (line, place) => {
+      watch(line, place);
+      return readRecordLine(line, place);
+    };
+  }
+  const decode = (bytes: Uint8Array, place: string): Uint8Array =>
+    format === "value" ? bytes : decodeBase64(Buffer.from(bytes).toString("latin1").trim(), place);
+  if (keySeparator === undefined) return (line, place) => ({ value: decode(line, place) });
+  const separator = Buffer.from(keySeparator);
+  const warn = noticeOnce(context);
+  return (line, place) => {
+    const at = Buffer.from(line.buffer, line.byteOffset, line.length).indexOf(separator);
+    if (at < 0) {
+      warn(`${place} has no key separator: such lines are values without a key of their own`);
+      return { value: decode(line, place) };
+    }
+    const value = decode(line.subarray(at + separator.length), place);
+    return { key: decode(line.subarray(0, at), place), value };
+  };
+}
 
 /** Adds the key and the headers of the command line, unless the record has its own. */
 function withCommon(
@@ -180,6 +231,8 @@ class Acks {
   #acknowledged = 0;
   #first: number | undefined;
   #last: number | undefined;
+  /** The partitions that got records, if the producer chose them. */
+  readonly #partitions = new Set<number>();
 
   constructor(context: Context, onFailure: () => void) {
     this.#context = context;
@@ -187,13 +240,14 @@ class Acks {
   }
 
   /** `close` of the producer reports why an append failed. */
-  expect(ack: Promise<Ack>): void {
+  expect(ack: Promise<Ack & { readonly partition?: number }>): void {
     this.#sent += 1;
     ack.then(
       (answer) => {
         this.#acknowledged += 1;
         this.#first ??= answer.offset;
         this.#last = answer.offset;
+        if (answer.partition !== undefined) this.#partitions.add(answer.partition);
         if (this.#context.json) this.#context.out.json(answer);
       },
       () => this.#onFailure(),
@@ -217,9 +271,15 @@ class Acks {
     if (this.#context.json) return;
     const lost = this.#sent - this.#acknowledged;
     const open = lost === 0 ? "" : `, ${lost} not acknowledged`;
-    const offsets = this.#first === undefined ? "" : `, offsets ${this.#first} to ${this.#last}`;
-    this.#context.terminal.say(
-      `${counted(this.#acknowledged, "record")} appended${offsets}${open}`,
-    );
+    const appended = `${counted(this.#acknowledged, "record")} appended`;
+    this.#context.terminal.say(`${appended}${this.#where()}${open}`);
+  }
+
+  #where(): string {
+    if (this.#first === undefined) return "";
+    const [partition, ...others] = this.#partitions;
+    if (others.length > 0) return ` to ${others.length + 1} partitions`;
+    const offsets = `, offsets ${this.#first} to ${this.#last}`;
+    return partition === undefined ? offsets : ` to partition ${partition}${offsets}`;
   }
 }

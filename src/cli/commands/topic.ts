@@ -2,6 +2,7 @@ import { InvalidArgumentError } from "commander";
 import type { Command } from "commander";
 import {
   DEFAULT_PARTITIONS,
+  DEFAULT_TOPIC,
   GROUPS_TOPIC,
   ProglogError,
   retentionOf,
@@ -20,10 +21,12 @@ import { counted } from "../output/counted.ts";
 import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
 import type { Context, Run } from "../run.ts";
+import { findTopic } from "../topic-shape.ts";
 
 const NOTHING_TO_SET =
   "there is nothing to change: give --partitions, --retention, --retention-bytes or --set";
 const HEADINGS = ["topic", "partitions", "records", "bytes", "retention"];
+const PARTITION_HEADINGS = ["partition", "lowest offset", "next offset", "records", "bytes"];
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -84,13 +87,38 @@ export function define(command: Command, run: Run): void {
       throw new ProglogError("INVALID_ARGUMENT", message);
     }
     await using cluster = clientOf(context, options);
-    const { signal, json, out } = context;
+    await using client = connectTo(context, addressOf(context, options), options);
+    const { signal, json, out, terminal } = context;
+    // The deletion reports the error, if it has one too. Its permission does not include the description.
+    const topic = await findTopic(client, name, signal).catch(() => undefined);
     await cluster.ask("DeleteTopic", { name }, { signal });
-    if (json) out.json({ deleted: name });
+    const had = topic && { partitions: topic.partitions.length, records: recordsOf(topic) };
+    if (json) out.json({ deleted: name, ...had });
     else out.line(`${name} was deleted`);
+    if (json || had === undefined) return;
+    terminal.say(
+      `it had ${counted(had.records, "record")} in ${counted(had.partitions, "partition")}`,
+    );
   })
     .argument("<name>", "name of the topic", topicName)
     .option("--force", "also if it has the state of consumer groups");
+
+  add(
+    "describe",
+    "show the settings and the partitions of a topic",
+    async (context, options, name) => {
+      const { signal, json, out } = context;
+      await using client = connectTo(context, addressOf(context, options), options);
+      if (name === DEFAULT_TOPIC) {
+        const message =
+          "default has one partition: proglog cluster status shows its offsets and its retention";
+        throw new ProglogError("INVALID_ARGUMENT", message);
+      }
+      const topic = await client.describeTopic(name, { signal });
+      if (json) out.json(topic);
+      else out.line(described(topic));
+    },
+  ).argument("<name>", "name of the topic", topicName);
 
   add("list", "list the topics, except default", async (context, options, prefix) => {
     const { signal, json, out } = context;
@@ -154,12 +182,38 @@ function limitOf(value: number): string {
   return value === 0 ? "-1" : String(value);
 }
 
-function rowOf({ name, partitions, settings }: TopicInfo): string[] {
-  const records = partitions.reduce((sum, { lowest, next }) => sum + next - lowest, 0);
-  const bytes = partitions.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+function recordsOf({ partitions }: TopicInfo): number {
+  return partitions.reduce((sum, { lowest, next }) => sum + next - lowest, 0);
+}
+
+function bytesOf({ partitions }: TopicInfo): number {
+  return partitions.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+}
+
+function retentionInWords({ settings }: TopicInfo): string {
   const { retentionMs, retentionBytes } = retentionOf(settings);
   const age = retentionMs < 0 ? "" : `${retentionMs} ms`;
   const size = retentionBytes < 0 ? "" : `${retentionBytes} bytes`;
-  const kept = [age, size].filter((part) => part !== "").join(", ") || "for ever";
-  return [name, String(partitions.length), String(records), String(bytes), kept];
+  return [age, size].filter((part) => part !== "").join(", ") || "for ever";
+}
+
+function rowOf(topic: TopicInfo): string[] {
+  const numbers = [topic.partitions.length, recordsOf(topic), bytesOf(topic)];
+  return [topic.name, ...numbers.map(String), retentionInWords(topic)];
+}
+
+function described(topic: TopicInfo): string {
+  const { name, partitions, settings } = topic;
+  const size = `${counted(recordsOf(topic), "record")}, ${counted(bytesOf(topic), "byte")}`;
+  const rows = partitions.map(({ lowest, next, sizeBytes }, partition) =>
+    [partition, lowest, next, next - lowest, sizeBytes].map(String),
+  );
+  const lines = [
+    `${name}: ${counted(partitions.length, "partition")}, ${size}; retention: ${retentionInWords(topic)}`,
+    "",
+    table([PARTITION_HEADINGS, ...rows]),
+  ];
+  const pairs = Object.entries(settings).sort(([a], [b]) => (a < b ? -1 : 1));
+  if (pairs.length > 0) lines.push("", table([["setting", "value"], ...pairs]));
+  return lines.join("\n");
 }

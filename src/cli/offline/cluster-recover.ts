@@ -12,8 +12,8 @@ const WARNING = [
   "The server of this directory becomes the only voter of a new cluster, which has its records.",
   "Acknowledged records that only other servers have are lost. This cannot be undone.",
   "First stop all other servers. If several of them still have their data, recover the one with the",
-  "longest log, which proglog log verify shows. Afterwards empty the data directories of the others,",
-  "and start them again with --start-join-addrs.",
+  "highest last term, and of those the highest last index: proglog log verify shows both. Afterwards",
+  "empty the data directories of the others, and start them again with --start-join-addrs.",
 ];
 
 /** `proglog cluster recover`, for a data directory that no server has open. */

@@ -35,6 +35,11 @@ export async function dump(
   const { out, signal } = context;
   await using data = await openOffline(context, directory, "read");
   const { log } = data;
+  if (log.topics.size > 0 && !context.json) {
+    context.terminal.say(
+      "these are the entries of all topics: base_offset and record_count count default, and parts has the other topics",
+    );
+  }
   let exitCode: number = EXIT.done;
   const report = (error: ProglogError): void => {
     context.report(error);

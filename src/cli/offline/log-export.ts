@@ -1,104 +1,113 @@
-import {
-  BATCH_OVERHEAD_BYTES,
-  batchCodec,
-  batchEndOffset,
-  DEFAULT_TOPIC,
-  hasErasedRecords,
-  offsetOutOfRange,
-  ProglogError,
-  replaceRecords,
-} from "../../base/index.ts";
-import type { TopicPartition } from "../../base/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, GROUPS_TOPIC, ProglogError } from "../../base/index.ts";
 import type { Position } from "../../client/index.ts";
-import { openBatch } from "../../compression/index.ts";
-import { durableRecords } from "../../embedded/index.ts";
-import type { DurableRecords } from "../../embedded/index.ts";
-import type { Log } from "../../log/index.ts";
+import { connectTo } from "../client-options.ts";
+import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { EXIT } from "../exit-codes.ts";
-import { writeRecord } from "../output/record-output.ts";
+import { counted } from "../output/counted.ts";
+import { notice } from "../output/notice.ts";
 import type { Context } from "../run.ts";
-import { openOffline, READ_BYTES, skipDamage } from "./data-directory.ts";
-import { findTopicGaps } from "./log-entries.ts";
+import { DEFAULT_SHAPE, noticeOfDefault, partitionsInWords } from "../topic-shape.ts";
+import type { TopicShape } from "../topic-shape.ts";
+import { openOffline } from "./data-directory.ts";
+import type { Mark } from "./export-marks.ts";
+import { ClusterSource, DirectorySource } from "./export-source.ts";
+import type { ExportFormat, ExportSource } from "./export-source.ts";
 
-export interface ExportOptions extends TopicPartition {
+export interface ExportOptions extends ClientOptions, PartitionsChoice {
+  readonly allTopics?: boolean;
   readonly from?: Position;
-  readonly format: "ndjson" | "batches";
+  readonly format: ExportFormat;
 }
 
-/** Writes all readable records of a topic. Reports damage and unreadable batches on standard error, and continues after them. */
+/** Writes the records of one partition, or whole topics with the marks of `export-marks.ts`. */
 export async function exportLog(
   context: Context,
-  directory: string,
+  directory: string | undefined,
   options: ExportOptions,
 ): Promise<number> {
-  const { out, signal } = context;
-  await using data = await openOffline(context, directory, "read");
-  const { log } = data;
-  const records = durableRecords(log, options);
-  const { lowestOffset, highWatermark: limitOffset } = records;
-  const from = await offsetOf(records, options.from ?? "start");
-  if (from > limitOffset) {
-    throw offsetOutOfRange(from, { lowestOffset, highWatermark: limitOffset });
+  await using source = await openSource(context, directory, options);
+  const { topic = DEFAULT_TOPIC, partition, from = "start" } = options;
+  const topics = await wholeTopics(context, source, options);
+  if (topics === undefined) {
+    const of = { topic, partition: typeof partition === "number" ? partition : 0 };
+    await source.write(await source.range(of, from));
+  } else {
+    await writeTopics(context, source, topics, from);
   }
-  let exitCode: number = EXIT.done;
-  let offset = from;
-  while (offset < limitOffset) {
-    signal.throwIfAborted();
-    try {
-      for (const batch of await records.readBatches(offset, {
-        maxBytes: READ_BYTES,
-        limitOffset,
-      })) {
-        if (options.format === "batches") out.write(toExport(batch));
-        else await writeRecords(context, batch, from);
-        offset = batchEndOffset(batch);
-      }
-    } catch (caught) {
-      const error = await withEnd(caught, log, { ...options, offset }, signal);
-      offset = skipDamage(error, "to_offset", context);
-      exitCode = EXIT.failed;
+  return source.isDamaged ? EXIT.failed : EXIT.done;
+}
+
+async function openSource(
+  context: Context,
+  directory: string | undefined,
+  options: ExportOptions,
+): Promise<ExportSource> {
+  const { address, format } = options;
+  if (directory !== undefined && address === undefined) {
+    return new DirectorySource(context, await openOffline(context, directory, "read"), format);
+  }
+  if (directory !== undefined || address === undefined) {
+    const text = "the source of the export is not unique: give a data directory or --address";
+    throw new ProglogError("CONFIGURATION", text);
+  }
+  if (format === "batches") {
+    throw new ProglogError("CONFIGURATION", "--format batches needs a data directory");
+  }
+  return new ClusterSource(context, connectTo(context, address, options));
+}
+
+/** Undefined if the export is of one partition; then this says what it leaves out. */
+async function wholeTopics(
+  context: Context,
+  source: ExportSource,
+  { allTopics = false, topic, partition }: ExportOptions,
+): Promise<TopicShape[] | undefined> {
+  if (allTopics) {
+    const topics = await source.topics();
+    const others = topics.filter(({ name }) => name !== GROUPS_TOPIC);
+    if (others.length < topics.length) {
+      const text = `${GROUPS_TOPIC} is left out: the offsets of consumer groups are valid only in their cluster`;
+      notice(context, text);
     }
+    return [DEFAULT_SHAPE, ...others];
+  }
+  if (topic === undefined) {
+    const names = (await source.topics()).map(({ name }) => name);
+    noticeOfDefault(context, names, "use --topic or --all-topics");
+  }
+  if (topic === undefined || topic === DEFAULT_TOPIC || typeof partition === "number") {
+    return undefined;
+  }
+  const shape = await source.topic(topic);
+  if (shape.partitions > 1 || partition === ALL_PARTITIONS) return [shape];
+  if (Object.keys(shape.settings).length > 0) {
+    notice(context, `the settings of ${topic} are left out: --partition all includes them`);
+  }
+  return undefined;
+}
+
+async function writeTopics(
+  { out, json, terminal }: Context,
+  source: ExportSource,
+  topics: readonly TopicShape[],
+  from: Position,
+): Promise<void> {
+  const write = async (mark: Mark): Promise<void> => {
+    out.json(mark);
     if (out.isFull) await out.flush();
+  };
+  for (const { name, partitions, settings } of topics) {
+    await write({ export: "topic", name, partitions, settings });
   }
-  return exitCode;
-}
-
-/** Logs do not accept batches with the mark of erased records. */
-function toExport(batch: Uint8Array): Uint8Array {
-  if (!hasErasedRecords(batch)) return batch;
-  return replaceRecords(batch, batch.subarray(BATCH_OVERHEAD_BYTES), batchCodec(batch));
-}
-
-async function writeRecords({ out }: Context, batch: Uint8Array, from: number): Promise<void> {
-  const cursor = await openBatch(batch);
-  cursor.skipTo(from);
-  while (cursor.next()) {
-    const written = writeRecord(out, cursor, "\n");
-    if (written !== undefined) await written;
+  for (const { name: topic, partitions } of topics) {
+    let records = 0;
+    for (let partition = 0; partition < partitions; partition++) {
+      const range = await source.range({ topic, partition }, from);
+      await write({ export: "partition", topic, partition, firstOffset: range.from });
+      records += await source.write(range);
+    }
+    const what = `${partitionsInWords(partitions)}, ${counted(records, "record")}`;
+    if (!json) terminal.say(`exported ${topic}: ${what}`);
   }
-}
-
-/** Errors of topics do not have the end of the damage, because it is known only after a scan of the log. */
-async function withEnd(
-  caught: unknown,
-  log: Log,
-  { topic, partition, offset }: TopicPartition & { readonly offset: number },
-  signal: AbortSignal,
-): Promise<unknown> {
-  const error = ProglogError.from(caught);
-  if (topic === DEFAULT_TOPIC || error.code !== "DATA_LOSS") return caught;
-  const gap = (await findTopicGaps(log, signal))
-    .filter((each) => each.topic === topic && each.partition === partition)
-    .find(({ fromOffset, toOffset }) => fromOffset <= offset && offset < toOffset);
-  if (gap === undefined) return caught;
-  const message = `offsets ${offset} to ${gap.toOffset - 1} of the topic ${topic} are damaged`;
-  const details = { from_offset: String(offset), to_offset: String(gap.toOffset) };
-  return new ProglogError("DATA_LOSS", message, { details });
-}
-
-async function offsetOf(records: DurableRecords, from: Position): Promise<number> {
-  if (from === "start") return records.lowestOffset;
-  if (from === "end") return records.highWatermark;
-  if (typeof from === "number") return from;
-  return (await records.offsetAtTime(from.getTime())) ?? records.highWatermark;
+  await write({ export: "end" });
 }

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
-import { runCli } from "../../../test/support/server.ts";
+import { runCli, startServer } from "../../../test/support/server.ts";
 import { openLog } from "../../embedded/index.ts";
 
 type Json = Record<string, unknown>;
@@ -36,7 +36,7 @@ async function makeLog(t: TestContext): Promise<string> {
 
 async function run(...args: string[]): Promise<Json[]> {
   const { code, stdout, stderr } = await runCli(["log", ...args]);
-  assert.deepEqual({ code, stderr }, { code: 0, stderr: "" });
+  assert.equal(code, 0, stderr);
   return linesOf(stdout);
 }
 
@@ -46,7 +46,7 @@ test("export writes the records of one topic, and without --topic those of defau
     (await run("export", dataDir, ...more)).map(({ value }) => value);
   assert.deepEqual(await values(), ["plain"]);
   assert.deepEqual(await values("--topic", "default"), ["plain"]);
-  assert.deepEqual(await values("--topic", "stock"), []);
+  assert.deepEqual(await values("--topic", "stock", "--partition", "0"), []);
   assert.deepEqual(await values("--topic", "stock", "--partition", "1"), ["apples"]);
   const orders = await run("export", dataDir, "--topic", "orders");
   assert.deepEqual([orders.length, orders[0]?.["offset"]], [RECORDS - 2, 2]);
@@ -104,7 +104,7 @@ test("verify names the topics with lost records, and export continues after them
   }
   const { code, stdout } = await runCli(["log", "verify", dataDir]);
   assert.equal(code, 1);
-  const topics = stdout.split("\n").filter((line) => line.startsWith("topic"));
+  const topics = stdout.split("\n").filter((line) => line.startsWith("topic "));
   assert.deepEqual(topics, ["topic orders, partition 0: offsets 5 to 6 are lost"]);
   const json = linesOf((await runCli(["log", "verify", dataDir, "--json"])).stdout);
   const gap = { topic: "orders", partition: 0, from_offset: 5, to_offset: 7 };
@@ -142,10 +142,10 @@ test("import creates a missing topic, and appends to an existing one", async (t)
   assert.equal(log.topic("new").nextOffset, 3);
 });
 
-test("import to a server is refused for topics", async () => {
-  const args = ["log", "import", "--address", "127.0.0.1:1"];
-  const { code, stderr } = await runCli([...args, "--topic", "orders"]);
-  assert.equal(code, 78);
-  assert.match(stderr, /--topic needs --data-dir/);
-  assert.match((await runCli([...args, "--partition", "1"])).stderr, /has no partition 1/);
+test("import through a server creates a missing topic", async (t) => {
+  const at = ["--address", (await startServer(t)).rpcAddress];
+  const input = '{"value":"a"}\n';
+  assert.equal((await runCli(["log", "import", ...at, "-t", "orders"], { input })).code, 0);
+  assert.equal((await runCli(["consume", "orders", ...at])).stdout, "a\n");
+  assert.match((await runCli(["log", "import", ...at, "-p", "1"])).stderr, /has no partition 1/);
 });

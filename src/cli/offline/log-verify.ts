@@ -1,4 +1,6 @@
+import type { Log } from "../../log/index.ts";
 import { EXIT } from "../exit-codes.ts";
+import { counted } from "../output/counted.ts";
 import type { Context } from "../run.ts";
 import { openOffline } from "./data-directory.ts";
 import { findTopicGaps, findUnreadable } from "./log-entries.ts";
@@ -19,6 +21,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
   const unreadable = await findUnreadable(log, signal);
   const isWhole = damage.length === 0 && topicGaps.length === 0;
   const { lowestOffset, syncedOffset: nextOffset, sizeBytes, segmentCount, firstIndex } = log;
+  const content = contentOf(log);
   if (json) {
     const { tornBytes, stateLost } = log.recovery;
     const size = { segmentCount, sizeBytes, firstIndex, nextIndex: log.lastIndex + 1 };
@@ -31,6 +34,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
       damage,
       topicGaps,
       ...(unreadable.length > 0 && { unreadable }),
+      ...content,
     });
   } else {
     for (const { file, position, endPosition, fromOffset, toOffset } of damage) {
@@ -47,7 +51,39 @@ export async function verify(context: Context, directory: string): Promise<numbe
     }
     const extent = `${segmentCount} segments, ${sizeBytes} bytes, ${nextOffset - lowestOffset} offsets`;
     const where = nextOffset > lowestOffset ? ` (${lowestOffset} to ${nextOffset - 1})` : "";
-    out.line(`${isWhole ? "whole" : "DAMAGED"}: ${extent}${where}`);
+    const { entries, lastIndex, lastTerm, topics, partitions, records } = content;
+    const of = topics > 1 ? " in default" : "";
+    out.line(`${isWhole ? "whole" : "DAMAGED"}: ${extent}${where}${of}`);
+    out.line(`entries: ${entries}, last term ${lastTerm}, last index ${lastIndex}`);
+    const all = `${counted(partitions, "partition")}, ${counted(records, "record")}`;
+    out.line(`topics: ${topics} including default, with ${all}`);
   }
   return isWhole ? EXIT.done : EXIT.failed;
+}
+
+interface Content {
+  readonly entries: number;
+  /** Of two logs, that with the higher last term is newer; with equal terms, that with the higher last index. */
+  readonly lastTerm: number;
+  readonly lastIndex: number;
+  readonly topics: number;
+  readonly partitions: number;
+  readonly records: number;
+}
+
+/** The figures of all topics, `default` included. */
+function contentOf(log: Log): Content {
+  const { firstIndex, lastIndex, lastTerm, topics } = log;
+  let records = log.syncedOffset - log.lowestOffset;
+  for (const { partitions } of topics.all) {
+    for (const { lowestOffset, nextOffset } of partitions) records += nextOffset - lowestOffset;
+  }
+  return {
+    entries: lastIndex + 1 - firstIndex,
+    lastTerm,
+    lastIndex,
+    topics: topics.size + 1,
+    partitions: topics.partitionCount + 1,
+    records,
+  };
 }

@@ -1,0 +1,101 @@
+/** Finds where the mirror of a partition continues. The mirror itself is the only state. */
+import { isDeepStrictEqual } from "node:util";
+import { BATCH_ATTRIBUTES, ProglogError, readBatchHeader } from "../../base/index.ts";
+import type { LogRecord, RecordInput, Topic } from "../../client/index.ts";
+import { toAppend } from "../copied-record.ts";
+import { offsetsInWords } from "../output/offsets.ts";
+import { endOf } from "../topic-shape.ts";
+
+/** A partition and its mirror. */
+export interface PartitionPair {
+  readonly source: Topic;
+  readonly target: Topic;
+  /** The offset in the source that is offset 0 of the target. */
+  readonly shift: number;
+  /** The value of `--shift` that gives this partition another shift. */
+  readonly shiftFlag: (shift: number) => string;
+}
+
+/**
+ * The offset in the source at which mirroring continues. The end of the mirror is a linearizable read, because a
+ * server that is behind would report a lower end, and records would be copied twice.
+ */
+export async function startOf(pair: PartitionPair, signal: AbortSignal): Promise<number> {
+  const { source, target, shift, shiftFlag } = pair;
+  const end = await endOf(target, signal);
+  const start = end + shift;
+  let from = await source.offsets({ signal });
+  if (start > from.next) from = await source.offsets({ consistency: "linearizable", signal });
+  if (start >= from.lowest && start <= from.next) {
+    if (end > 0) await checkLastCopy(source, target, end - 1, shift, signal);
+    return start;
+  }
+  const hint =
+    end === 0
+      ? `: set --shift ${shiftFlag(from.lowest)} to mirror the remaining records`
+      : start < from.lowest
+        ? `: the records between were deleted before they were copied. Mirror the remaining ones into an empty log, with --shift ${shiftFlag(from.lowest)}`
+        : ": the target is not a mirror of this log";
+  const where = `the log has ${offsetsInWords(from.lowest, from.next)}`;
+  throw new ProglogError(
+    "OFFSET_OUT_OF_RANGE",
+    `${where}, but the mirror needs offset ${start} next${hint}`,
+  );
+}
+
+/** Rejects a target that is not a mirror of the source: its last record must be the same as in the source. */
+async function checkLastCopy(
+  source: Topic,
+  target: Topic,
+  offset: number,
+  shift: number,
+  signal: AbortSignal,
+): Promise<void> {
+  const [original, copy] = await Promise.all([
+    readIfThere(source, offset + shift, signal),
+    readIfThere(target, offset, signal),
+  ]);
+  if (original === undefined || copy === undefined || isErased(original)) return;
+  if (hasSameContent(copy, original)) {
+    const { timestampMs = copy.timestampMs } = toAppend<RecordInput>(original);
+    if (timestampMs === copy.timestampMs || (await hasAppendTime(target, offset, signal))) return;
+  }
+  const where = shift === 0 ? "" : ` (${offset + shift} in the log)`;
+  const message = `the last record of the mirror, at offset ${offset}${where}, differs from that in the log`;
+  throw new ProglogError("OFFSET_MISMATCH", `${message}: the target is not a mirror of this log`);
+}
+
+/** Undefined if the record was deleted by retention or is damaged. Mirroring continues without the comparison. */
+async function readIfThere(
+  client: Topic,
+  offset: number,
+  signal: AbortSignal,
+): Promise<LogRecord | undefined> {
+  try {
+    // `minOffset` waits for a server that is behind.
+    const records = client.records({ from: offset, limit: 1, minOffset: offset, signal });
+    for await (const record of records) return record;
+  } catch (error) {
+    const { code } = ProglogError.from(error);
+    if (code !== "OFFSET_OUT_OF_RANGE" && code !== "DATA_LOSS") throw error;
+  }
+  return undefined;
+}
+
+/** It may have been erased after it was copied. */
+function isErased({ key, value, headers }: LogRecord): boolean {
+  return key === null && value === null && headers.length === 0;
+}
+
+function hasSameContent(copy: LogRecord, { key, value, headers }: LogRecord): boolean {
+  return isDeepStrictEqual([copy.key, copy.value, copy.headers], [key, value, headers]);
+}
+
+/** Whether the server replaced the time of a record. Its batch tells, because the topic's setting can change. */
+async function hasAppendTime(log: Topic, offset: number, signal: AbortSignal): Promise<boolean> {
+  for await (const [batch] of log.batches({ from: offset, limit: 1, minOffset: offset, signal })) {
+    if (batch === undefined) continue;
+    return (readBatchHeader(batch).attributes & BATCH_ATTRIBUTES.logAppendTime) !== 0;
+  }
+  return false;
+}

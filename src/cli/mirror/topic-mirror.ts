@@ -1,0 +1,339 @@
+import { setMaxListeners } from "node:events";
+import { setTimeout as pause } from "node:timers/promises";
+import { ProglogError } from "../../base/index.ts";
+import type { TopicInfo } from "../../base/index.ts";
+import type { Client } from "../../client/index.ts";
+import * as limits from "../limits.ts";
+import { counted } from "../output/counted.ts";
+import { notice } from "../output/notice.ts";
+import type { Context } from "../run.ts";
+import {
+  creatable,
+  currentTopic,
+  currentTopicIfAny,
+  findTopic,
+  noticeOfSettings,
+  partitionsInWords,
+  shapeOf,
+} from "../topic-shape.ts";
+import { PartitionMirror, producerNameOf } from "./partition-mirror.ts";
+import { startOf } from "./resume.ts";
+
+export interface TopicMirrorOptions {
+  readonly original: Client;
+  readonly mirrored: Client;
+  readonly topic: string;
+  /** By partition; 0 for those after the last. */
+  readonly shifts: readonly number[];
+  readonly producerName: string | undefined;
+  readonly follow: boolean;
+}
+
+/**
+ * Copies each partition of a topic to the partition with the same number.
+ *
+ * A partition that is being copied holds a read window and the buffer of a producer. So only the first
+ * `limits.mirrorStreamsMax` are followed all the time. The others take turns, whenever the description of the source
+ * shows new records.
+ */
+export class TopicMirror {
+  readonly #context: Context;
+  readonly #options: TopicMirrorOptions;
+  /** Aborted by the command's signal, and by the first failure. */
+  readonly #stop = new AbortController();
+  readonly #streams: Promise<void>[] = [];
+  #failure: ProglogError | undefined;
+  /** The client may not create topics, so the first append does. */
+  #createsByAppend = false;
+  /** The target as it was at the start. */
+  #before: TopicInfo | undefined;
+  readonly partitions: PartitionMirror[] = [];
+
+  constructor(context: Context, options: TopicMirrorOptions) {
+    this.#context = context;
+    this.#options = options;
+    // The number of calls that use the signal is limited by the streams and turns.
+    setMaxListeners(0, this.#stop.signal);
+  }
+
+  /** Resolves at the end of all partitions, or after the command's signal. */
+  async run(): Promise<void> {
+    const { signal } = this.#context;
+    const { original, topic } = this.#options;
+    const source = await currentTopic(original, topic, signal);
+    await this.#prepareTarget(source);
+    signal.throwIfAborted();
+    const end = (): void => this.#stop.abort();
+    signal.addEventListener("abort", end);
+    try {
+      this.#add(source);
+      await (this.#options.follow ? this.#follow(source) : this.#copyToEnd(source));
+    } catch (error) {
+      this.#fail(error);
+    }
+    await Promise.all(this.#streams);
+    signal.removeEventListener("abort", end);
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  /** The records that the source has and the mirror lacks. */
+  async behind(): Promise<number> {
+    const { partitions } = await this.#describe();
+    return partitions.reduce((sum, { next }, partition) => {
+      const mirror = this.partitions[partition];
+      const copied = mirror?.from === undefined ? this.#startAt(partition) : mirror.next;
+      return sum + Math.max(0, next - copied);
+    }, 0);
+  }
+
+  async #prepareTarget(source: TopicInfo): Promise<void> {
+    const { mirrored, topic } = this.#options;
+    const count = source.partitions.length;
+    const target = await currentTopicIfAny(mirrored, topic, this.#context.signal);
+    this.#before = target;
+    this.#checkShifts(source);
+    if (target === undefined) {
+      await this.#create(source);
+      return;
+    }
+    const present = target.partitions.length;
+    if (present < count) {
+      await this.#checkIsMirror(target, count);
+      await this.#grow(count, this.#context.signal);
+    } else if (present > count) {
+      const text = `the target ${topic} has ${present} partitions, and the original ${count}: producers would put keys into other partitions there`;
+      notice(this.#context, text);
+    }
+    noticeOfSettings(this.#context, shapeOf(source), shapeOf(target));
+  }
+
+  /** Names the shifts of all partitions at once, before anything is created. */
+  #checkShifts({ partitions }: TopicInfo): void {
+    const { shifts, topic } = this.#options;
+    if (shifts.length > partitions.length) {
+      const message = `--shift has ${shifts.length} offsets, but ${topic} has ${counted(partitions.length, "partition")}`;
+      throw new ProglogError("INVALID_ARGUMENT", message);
+    }
+    const needed = partitions.map(({ lowest }, partition) =>
+      this.#endBefore(partition) > 0
+        ? this.#shiftOf(partition)
+        : Math.max(lowest, this.#shiftOf(partition)),
+    );
+    if (needed.every((shift, partition) => shift === this.#shiftOf(partition))) return;
+    throw new ProglogError(
+      "OFFSET_OUT_OF_RANGE",
+      `the first records of ${topic} are deleted: set --shift ${needed.join()} to mirror the remaining records`,
+    );
+  }
+
+  async #create(source: TopicInfo): Promise<void> {
+    const { name, partitions, settings } = creatable(this.#context, shapeOf(source));
+    const { signal } = this.#context;
+    try {
+      await this.#options.mirrored.createTopic(name, { partitions, settings, signal });
+    } catch (caught) {
+      if (ProglogError.from(caught).code !== "PERMISSION_DENIED") throw caught;
+      if (partitions > 1) {
+        const remedy = `run proglog topic create ${name} --partitions ${partitions} there`;
+        throw prefixed(`the target lacks ${name}, and mirror cannot create it (${remedy})`, caught);
+      }
+      this.#createsByAppend = true;
+      if (Object.keys(settings).length === 0) return;
+      notice(
+        this.#context,
+        `${name} is created without its settings, which need the permission administer`,
+      );
+    }
+  }
+
+  /** Partitions cannot be removed again, so they are added only to a topic that has copies of the source. */
+  async #checkIsMirror({ name, partitions }: TopicInfo, count: number): Promise<void> {
+    if (partitions.every(({ next }) => next === 0)) {
+      throw new ProglogError(
+        "INVALID_ARGUMENT",
+        `the target ${name} has ${counted(partitions.length, "partition")}, but the original has ${count}: run proglog topic set ${name} --partitions ${count} there, or copy one --partition`,
+      );
+    }
+    for (const [partition, { next }] of partitions.entries()) {
+      if (next === 0) continue;
+      await startOf(this.#mirrorOf(partition).pair, this.#context.signal).catch(
+        (error: unknown) => {
+          throw prefixed(`partition ${partition}`, error);
+        },
+      );
+    }
+  }
+
+  async #grow(partitions: number, signal: AbortSignal): Promise<void> {
+    const { mirrored, topic } = this.#options;
+    await mirrored.changeTopic(topic, { partitions, signal }).catch((error: unknown) => {
+      const remedy = `run proglog topic set ${topic} --partitions ${partitions} there`;
+      throw prefixed(
+        `the target ${topic} lacks partitions, and mirror cannot add them (${remedy})`,
+        error,
+      );
+    });
+  }
+
+  /** Takes on the partitions that are new. */
+  #add(source: TopicInfo): void {
+    const { json, terminal } = this.#context;
+    const count = source.partitions.length;
+    if (count > 1 && !json) terminal.say(`mirroring ${partitionsInWords(count)} of ${source.name}`);
+    for (let partition = this.partitions.length; partition < count; partition++) {
+      this.partitions.push(this.#mirrorOf(partition));
+      if (!this.#hasStream(partition)) continue;
+      this.#streams.push(this.#copy(partition, true).catch((error: unknown) => this.#fail(error)));
+    }
+  }
+
+  async #copyToEnd(first: TopicInfo): Promise<void> {
+    for (let source = first, done = 0; done < this.partitions.length;) {
+      const open = [...this.partitions.keys()].slice(done);
+      done = this.partitions.length;
+      await this.#takeTurns(source, open);
+      source = await this.#refresh(first);
+    }
+  }
+
+  async #follow(first: TopicInfo): Promise<void> {
+    const { signal } = this.#stop;
+    for (let source: TopicInfo | undefined = first, failures = 0; ; source = undefined) {
+      try {
+        source ??= await this.#refresh(first);
+        await this.#takeTurns(source, this.#due(source));
+        failures = 0;
+      } catch (error) {
+        // Like the streams, this outlasts the restart of a server. A turn finds its start again.
+        failures += 1;
+        if (!ProglogError.from(error).retryable || failures > limits.followRetryAttemptsMax)
+          throw error;
+      }
+      await pause(limits.mirrorPollMs, undefined, { signal });
+    }
+  }
+
+  /** The partitions without a stream that have new records, or were not looked at yet. */
+  #due({ partitions }: TopicInfo): number[] {
+    return this.partitions.flatMap(({ from, next }, partition) => {
+      const isDue = from === undefined || (partitions[partition]?.next ?? 0) > next;
+      return isDue && !this.#hasStream(partition) ? [partition] : [];
+    });
+  }
+
+  /** Describes the source again, and takes on its new partitions. */
+  async #refresh({ id }: TopicInfo): Promise<TopicInfo> {
+    const { mirrored, topic } = this.#options;
+    const { signal } = this.#stop;
+    const source = await this.#describe();
+    if (source.id !== id) {
+      const message = `the topic "${topic}" was deleted, and another one has its name now`;
+      throw new ProglogError("UNKNOWN_LOG", message);
+    }
+    const count = source.partitions.length;
+    if (count <= this.partitions.length) return source;
+    const target = await currentTopicIfAny(mirrored, topic, signal);
+    if ((target?.partitions.length ?? 0) < count) await this.#grow(count, signal);
+    this.#add(source);
+    return source;
+  }
+
+  /** A poll needs no leader: if its server is behind, a later one shows the change. */
+  async #describe(): Promise<TopicInfo> {
+    const { original, topic, follow } = this.#options;
+    const { signal } = this.#stop;
+    const listed = follow ? await findTopic(original, topic, signal) : undefined;
+    return listed ?? original.describeTopic(topic, { signal });
+  }
+
+  /** Copies partitions to their present ends, a few at a time. Rejects when no copy runs any more. */
+  async #takeTurns(source: TopicInfo, partitions: readonly number[]): Promise<void> {
+    const waiting = partitions.toReversed();
+    const work = async (): Promise<void> => {
+      for (let partition = waiting.pop(); partition !== undefined; partition = waiting.pop()) {
+        try {
+          if (!(await this.#skipIfEmpty(source, partition))) await this.#copy(partition, false);
+        } catch (error) {
+          waiting.length = 0;
+          if (!ProglogError.from(error).retryable) this.#fail(error);
+          throw error;
+        }
+      }
+    };
+    const results = await Promise.allSettled(Array.from({ length: limits.mirrorTurnsMax }, work));
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+  }
+
+  /** A partition that never had a record needs no producer, which would be an entry in the target's log. */
+  async #skipIfEmpty({ partitions }: TopicInfo, partition: number): Promise<boolean> {
+    const mirror = this.partitions[partition] as PartitionMirror;
+    if (partitions.length === 1 || partitions[partition]?.next !== 0) return false;
+    if (this.#startAt(partition) > 0) return false;
+    const { signal } = this.#stop;
+    const { next } = await mirror.pair.source.offsets({ consistency: "linearizable", signal });
+    if (next === 0) mirror.from = 0;
+    return next === 0;
+  }
+
+  async #copy(partition: number, follow: boolean): Promise<void> {
+    const { json, terminal } = this.#context;
+    const onStart = (from: number): void => {
+      if (this.partitions.length === 1 && !json) terminal.say(`mirroring from offset ${from}`);
+    };
+    const mirror = this.partitions[partition] as PartitionMirror;
+    await mirror.copy({ follow, signal: this.#stop.signal, onStart }).catch((error: unknown) => {
+      throw this.partitions.length === 1 ? error : prefixed(`partition ${partition}`, error);
+    });
+  }
+
+  #mirrorOf(partition: number): PartitionMirror {
+    const { original, mirrored, topic, shifts, producerName } = this.#options;
+    const length = Math.max(shifts.length, partition + 1);
+    const pair = {
+      source: original.topic(topic, { partition }),
+      target: mirrored.topic(topic, {
+        partition,
+        create: this.#createsByAppend && partition === 0,
+      }),
+      shift: this.#shiftOf(partition),
+      shiftFlag: (shift: number): string =>
+        Array.from({ length }, (_, at) => (at === partition ? shift : this.#shiftOf(at))).join(),
+    };
+    if (producerName === undefined) {
+      return new PartitionMirror(pair, producerNameOf({ topic, partition }));
+    }
+    return new PartitionMirror(
+      pair,
+      partition === 0 ? producerName : `${producerName}/${partition}`,
+    );
+  }
+
+  #hasStream(partition: number): boolean {
+    return this.#options.follow && partition < limits.mirrorStreamsMax;
+  }
+
+  #shiftOf(partition: number): number {
+    return this.#options.shifts[partition] ?? 0;
+  }
+
+  #endBefore(partition: number): number {
+    return this.#before?.partitions[partition]?.next ?? 0;
+  }
+
+  /** The source's offset that the target needed next at the start. */
+  #startAt(partition: number): number {
+    return this.#endBefore(partition) + this.#shiftOf(partition);
+  }
+
+  /** Keeps the first failure, and stops all copies. The errors of stopping are no failures. */
+  #fail(caught: unknown): void {
+    const error = ProglogError.from(caught);
+    if (!this.#stop.signal.aborted || error.code !== "CANCELLED") this.#failure ??= error;
+    this.#stop.abort();
+  }
+}
+
+function prefixed(text: string, cause: unknown): ProglogError {
+  const { code, message, details } = ProglogError.from(cause);
+  return new ProglogError(code, `${text}: ${message}`, { cause, details });
+}

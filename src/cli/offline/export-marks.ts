@@ -1,0 +1,73 @@
+/**
+ * The export of whole topics. It has the records as the export of one partition has them, and marks between them, each
+ * a JSON line in both formats:
+ *
+ *     {"export":"topic","name":"orders","partitions":2,"settings":{}}       all topics come first
+ *     {"export":"partition","topic":"orders","partition":0,"first_offset":0}  before the records of each partition
+ *     {"export":"end"}                                                        its absence shows a truncated file
+ *
+ * A mark is neither a record nor a batch, so release 0.2.0 rejects such an export at its first line.
+ */
+import {
+  checkPartitionCount,
+  checkTopicName,
+  checkTopicSettings,
+  ProglogError,
+} from "../../base/index.ts";
+import type { TopicPartition, TopicSettings } from "../../base/index.ts";
+import type { TopicShape } from "../topic-shape.ts";
+
+export type Mark = TopicMark | PartitionMark | { readonly export: "end" };
+
+export interface TopicMark extends TopicShape {
+  readonly export: "topic";
+}
+
+export interface PartitionMark extends TopicPartition {
+  readonly export: "partition";
+  /** The offset that the first record had. */
+  readonly firstOffset: number;
+}
+
+const BEGINNING = Buffer.from('{"export":');
+
+/** Whether a mark begins here. A batch cannot: these bytes would be an offset above 2^53. */
+export function beginsMark(bytes: Uint8Array): boolean {
+  return BEGINNING.every((byte, at) => bytes[at] === byte);
+}
+
+/** Throws `INVALID_ARGUMENT`; `place` is the start of the message. */
+export function readMark(line: Uint8Array, place: string): Mark {
+  try {
+    return markOf(JSON.parse(Buffer.from(line).toString()) as Record<string, unknown>);
+  } catch (cause) {
+    const message = `${place} is not as log export writes it: ${ProglogError.from(cause).message}`;
+    throw new ProglogError("INVALID_ARGUMENT", message, { cause });
+  }
+}
+
+function markOf(fields: Readonly<Record<string, unknown>>): Mark {
+  const { export: kind, name, partitions, settings, topic, partition } = fields;
+  const { first_offset: firstOffset } = fields;
+  if (kind === "end") return { export: kind };
+  if (kind === "topic" && typeof name === "string" && isCount(partitions) && isObject(settings)) {
+    checkTopicName(name);
+    checkPartitionCount(partitions);
+    checkTopicSettings(settings as TopicSettings);
+    return { export: kind, name, partitions, settings: settings as TopicSettings };
+  }
+  if (kind === "partition" && typeof topic === "string") {
+    if (isCount(partition) && isCount(firstOffset)) {
+      return { export: kind, topic, partition, firstOffset };
+    }
+  }
+  throw new ProglogError("INVALID_ARGUMENT", "it marks neither a topic, a partition nor the end");
+}
+
+function isCount(value: unknown): value is number {
+  return Number.isSafeInteger(value) && (value as number) >= 0;
+}
+
+function isObject(value: unknown): value is object {
+  return typeof value === "object" && value !== null && !Array.isArray(value);
+}

@@ -1,0 +1,208 @@
+/** Where `log export` reads: in the directory of a stopped server, or from a running cluster. */
+import {
+  BATCH_OVERHEAD_BYTES,
+  batchCodec,
+  batchEndOffset,
+  DEFAULT_TOPIC,
+  hasErasedRecords,
+  offsetOutOfRange,
+  ProglogError,
+  replaceRecords,
+  unknownTopic,
+} from "../../base/index.ts";
+import type { TopicPartition } from "../../base/index.ts";
+import { recordToJson } from "../../api/index.ts";
+import type { DataLog } from "../../agent/index.ts";
+import type { Client, Position } from "../../client/index.ts";
+import { openBatch } from "../../compression/index.ts";
+import { durableRecords } from "../../embedded/index.ts";
+import type { DurableRecords } from "../../embedded/index.ts";
+import type { Topic } from "../../log/index.ts";
+import { writeRecord } from "../output/record-output.ts";
+import type { Context } from "../run.ts";
+import { currentTopic, shapeOf } from "../topic-shape.ts";
+import type { TopicShape } from "../topic-shape.ts";
+import { READ_BYTES, skipDamage } from "./data-directory.ts";
+import { findTopicGaps } from "./log-entries.ts";
+import type { TopicGap } from "./log-entries.ts";
+
+export type ExportFormat = "json" | "batches";
+
+/** The offsets from `from` up to but not including `end`. */
+export interface PartitionRange extends TopicPartition {
+  readonly from: number;
+  readonly end: number;
+}
+
+export interface ExportSource extends AsyncDisposable {
+  /** Records were left out, and reported on standard error. */
+  readonly isDamaged: boolean;
+  /** All topics except `default`. */
+  topics(): Promise<TopicShape[]>;
+  /** Not for `default`. Throws `UNKNOWN_LOG`. */
+  topic(name: string): Promise<TopicShape>;
+  /** From a position to the present end. Throws `UNKNOWN_LOG`. */
+  range(of: TopicPartition, from: Position): Promise<PartitionRange>;
+  /** Writes the records to standard output; resolves to their number. */
+  write(range: PartitionRange): Promise<number>;
+}
+
+export function shapeInLog({ name, partitionCount, settings }: Topic): TopicShape {
+  return { name, partitions: partitionCount, settings };
+}
+
+/** Reports damage and unreadable batches, and continues after them. */
+export class DirectorySource implements ExportSource {
+  readonly #context: Context;
+  readonly #data: DataLog;
+  readonly #format: ExportFormat;
+  #gaps: readonly TopicGap[] | undefined;
+  isDamaged = false;
+
+  constructor(context: Context, data: DataLog, format: ExportFormat) {
+    this.#context = context;
+    this.#data = data;
+    this.#format = format;
+  }
+
+  topics(): Promise<TopicShape[]> {
+    return Promise.resolve(Array.from(this.#data.log.topics.all, shapeInLog));
+  }
+
+  topic(name: string): Promise<TopicShape> {
+    const { topics } = this.#data.log;
+    const topic = topics.named(name);
+    if (topic === undefined) return Promise.reject(unknownTopic(name, topics.names));
+    return Promise.resolve(shapeInLog(topic));
+  }
+
+  async range({ topic, partition }: TopicPartition, position: Position): Promise<PartitionRange> {
+    const records = durableRecords(this.#data.log, { topic, partition });
+    const { lowestOffset, highWatermark } = records;
+    const from = await offsetOf(records, position);
+    if (from > highWatermark) throw offsetOutOfRange(from, { lowestOffset, highWatermark });
+    return { topic, partition, from, end: highWatermark };
+  }
+
+  async write(range: PartitionRange): Promise<number> {
+    const { out, signal } = this.#context;
+    const records = durableRecords(this.#data.log, range);
+    const options = { maxBytes: READ_BYTES, limitOffset: range.end };
+    let count = 0;
+    for (let offset = range.from; offset < range.end;) {
+      signal.throwIfAborted();
+      try {
+        for (const batch of await records.readBatches(offset, options)) {
+          if (this.#format === "batches") out.write(toExport(batch));
+          else await writeRecords(this.#context, batch, range.from);
+          count += batchEndOffset(batch) - offset;
+          offset = batchEndOffset(batch);
+        }
+      } catch (caught) {
+        const error = await this.#withEnd(caught, range, offset);
+        offset = skipDamage(error, "to_offset", this.#context);
+        this.isDamaged = true;
+      }
+      if (out.isFull) await out.flush();
+    }
+    return count;
+  }
+
+  /** Errors of topics do not have the end of the damage, because it is known only after a scan of the log. */
+  async #withEnd(
+    caught: unknown,
+    { topic, partition }: TopicPartition,
+    offset: number,
+  ): Promise<unknown> {
+    if (topic === DEFAULT_TOPIC || ProglogError.from(caught).code !== "DATA_LOSS") return caught;
+    this.#gaps ??= await findTopicGaps(this.#data.log, this.#context.signal);
+    const gap = this.#gaps
+      .filter((each) => each.topic === topic && each.partition === partition)
+      .find(({ fromOffset, toOffset }) => fromOffset <= offset && offset < toOffset);
+    if (gap === undefined) return caught;
+    const message = `offsets ${offset} to ${gap.toOffset - 1} of the topic ${topic} are damaged, in partition ${partition}`;
+    const details = { from_offset: String(offset), to_offset: String(gap.toOffset) };
+    return new ProglogError("DATA_LOSS", message, { details });
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#data.close();
+  }
+}
+
+/** Logs do not accept batches with the mark of erased records. */
+function toExport(batch: Uint8Array): Uint8Array {
+  if (!hasErasedRecords(batch)) return batch;
+  return replaceRecords(batch, batch.subarray(BATCH_OVERHEAD_BYTES), batchCodec(batch));
+}
+
+async function writeRecords({ out }: Context, batch: Uint8Array, from: number): Promise<void> {
+  const cursor = await openBatch(batch);
+  cursor.skipTo(from);
+  while (cursor.next()) {
+    const written = writeRecord(out, cursor, "\n");
+    if (written !== undefined) await written;
+  }
+}
+
+async function offsetOf(records: DurableRecords, from: Position): Promise<number> {
+  if (from === "start") return records.lowestOffset;
+  if (from === "end") return records.highWatermark;
+  if (typeof from === "number") return from;
+  return (await records.offsetAtTime(from.getTime())) ?? records.highWatermark;
+}
+
+/** Has all records that were acknowledged before the export began, even if the server is behind its leader. */
+export class ClusterSource implements ExportSource {
+  readonly #context: Context;
+  readonly #client: Client;
+  /** Every error ends the export. */
+  readonly isDamaged = false;
+
+  constructor(context: Context, client: Client) {
+    this.#context = context;
+    this.#client = client;
+  }
+
+  async topics(): Promise<TopicShape[]> {
+    const { signal } = this.#context;
+    // The list is that of one server, which this call brings up to date.
+    await this.#client.offsets({ consistency: "linearizable", signal });
+    const topics: TopicShape[] = [];
+    for await (const topic of this.#client.topics({ signal })) topics.push(shapeOf(topic));
+    return topics;
+  }
+
+  async topic(name: string): Promise<TopicShape> {
+    return shapeOf(await currentTopic(this.#client, name, this.#context.signal));
+  }
+
+  async range({ topic, partition }: TopicPartition, position: Position): Promise<PartitionRange> {
+    const { signal } = this.#context;
+    const timestampMs = position instanceof Date ? position.getTime() : undefined;
+    const { lowest, next, atTimestamp } = await this.#client
+      .topic(topic, { partition })
+      .offsets({ consistency: "linearizable", timestampMs, signal });
+    const named = position === "start" ? lowest : (atTimestamp ?? next);
+    const from = typeof position === "number" ? position : named;
+    if (from > next) throw offsetOutOfRange(from, { lowestOffset: lowest, highWatermark: next });
+    return { topic, partition, from, end: next };
+  }
+
+  async write({ topic, partition, from, end }: PartitionRange): Promise<number> {
+    const { out, signal } = this.#context;
+    if (from === end) return 0;
+    const range = { from, limit: end - from, minOffset: end - 1, signal };
+    let count = 0;
+    for await (const record of this.#client.topic(topic, { partition }).records(range)) {
+      out.line(recordToJson(record));
+      count += 1;
+      if (out.isFull) await out.flush();
+    }
+    return count;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#client.close();
+  }
+}

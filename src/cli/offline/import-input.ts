@@ -1,0 +1,112 @@
+/** Reads what `log export` has written. */
+import { readRecordLine } from "../../api/index.ts";
+import {
+  batchSizeAt,
+  isCompressed,
+  ProglogError,
+  validateBatch,
+  validateBatchHeader,
+} from "../../base/index.ts";
+import type { RecordInput } from "../../base/index.ts";
+import { openBatch } from "../../compression/index.ts";
+import { toAppend, watchOrigins } from "../copied-record.ts";
+import * as limits from "../limits.ts";
+import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";
+import type { Context } from "../run.ts";
+import { beginsMark, readMark } from "./export-marks.ts";
+import type { Mark } from "./export-marks.ts";
+
+const NEWLINE = 0x0a;
+
+/** Adds the name of the file to errors of the operating system. */
+export async function* readable(
+  chunks: AsyncIterable<Buffer>,
+  name: string,
+): AsyncGenerator<Buffer> {
+  try {
+    yield* chunks;
+  } catch (cause) {
+    if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
+    const { message } = ProglogError.from(cause);
+    throw new ProglogError("INVALID_ARGUMENT", `${name} cannot be read: ${message}`, { cause });
+  }
+}
+
+/** `isTopic`: the records go to a topic other than `default`, which can have oversized ones. */
+export async function* jsonItems(
+  context: Context,
+  chunks: AsyncIterable<Buffer>,
+  name: string,
+  isTopic: boolean,
+): AsyncGenerator<RecordInput | Mark> {
+  let takesOversized = isTopic;
+  const lineBytesMax = (): number =>
+    takesOversized ? limits.recordJsonCharsMax : JSON_LINE_BYTES_MAX;
+  const watch = watchOrigins(context);
+  let lineNumber = 0;
+  for await (const line of readTextLines(chunks, name, lineBytesMax)) {
+    lineNumber += 1;
+    const place = `line ${lineNumber}`;
+    if (beginsMark(line)) {
+      checkMarkBytes(line.length, place);
+      takesOversized = true;
+      yield readMark(line, place);
+      continue;
+    }
+    const headersMax = takesOversized ? limits.readableHeadersMax : limits.recordHeadersMax;
+    watch(line, place);
+    const record = readRecordLine(line, place, headersMax);
+    if (record !== undefined) yield record;
+  }
+}
+
+/** Reads consecutive batches, and checks each completely. */
+export async function* batchItems(
+  chunks: AsyncIterable<Buffer>,
+): AsyncGenerator<RecordInput | Mark> {
+  let rest: Buffer = Buffer.alloc(0);
+  for await (const chunk of chunks) {
+    rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
+    for (let size = firstItemBytes(rest); size > 0; size = firstItemBytes(rest)) {
+      const item = rest.subarray(0, size);
+      rest = rest.subarray(size);
+      if (beginsMark(item)) {
+        yield readMark(item, BETWEEN_BATCHES);
+        continue;
+      }
+      if (isCompressed(item)) validateBatchHeader(item);
+      else validateBatch(item);
+      const cursor = await openBatch(item);
+      while (cursor.next()) yield toAppend(cursor.record());
+    }
+  }
+  // The rest is not complete: this throws the reason.
+  if (beginsMark(rest)) yield readMark(rest, BETWEEN_BATCHES);
+  else if (rest.length > 0) batchSizeAt(rest, 0);
+}
+
+const BETWEEN_BATCHES = "a line between the batches";
+
+/** The size of the first batch or mark; 0 if it is not complete. */
+function firstItemBytes(bytes: Buffer): number {
+  if (bytes.length < 12) return 0;
+  if (beginsMark(bytes)) {
+    const size = bytes.indexOf(NEWLINE) + 1;
+    checkMarkBytes(size || bytes.length, BETWEEN_BATCHES);
+    return size;
+  }
+  const size = 12 + bytes.readInt32BE(8);
+  if (size > limits.batchBytesMax || size <= 12) {
+    throw new ProglogError(
+      "CORRUPT_BATCH",
+      `a batch has an impossible size, ${size} bytes: the input is not from log export --format batches`,
+    );
+  }
+  return size <= bytes.length ? size : 0;
+}
+
+function checkMarkBytes(bytes: number, place: string): void {
+  if (bytes <= limits.exportMarkBytesMax) return;
+  const message = `${place} is not as log export writes it: it has more than ${limits.exportMarkBytesMax} bytes`;
+  throw new ProglogError("INVALID_ARGUMENT", message);
+}

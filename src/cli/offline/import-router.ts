@@ -1,0 +1,177 @@
+import {
+  ALL_PARTITIONS,
+  checkNotInternal,
+  DEFAULT_TOPIC,
+  ProglogError,
+  unknownTopic,
+} from "../../base/index.ts";
+import type { PartitionsChoice } from "../client-options.ts";
+import * as limits from "../limits.ts";
+import { counted } from "../output/counted.ts";
+import { namesInWords } from "../output/names.ts";
+import { notice } from "../output/notice.ts";
+import type { Context } from "../run.ts";
+import {
+  creatable,
+  DEFAULT_SHAPE,
+  noticeOfFirstPartition,
+  noticeOfSettings,
+  partitionsInWords,
+} from "../topic-shape.ts";
+import type { TopicShape } from "../topic-shape.ts";
+import type { Mark, PartitionMark } from "./export-marks.ts";
+import type { ImportSink, ImportTarget } from "./import-sink.ts";
+
+/**
+ * Decides where the records of an import go. Records without marks go to one partition. Whole topics go to topics with
+ * the same number of partitions, which are all checked before the first is created or appended to.
+ */
+export class ImportRouter {
+  readonly #context: Context;
+  readonly #sink: ImportSink;
+  readonly #choice: PartitionsChoice;
+  /** What the input had last. */
+  #state: "nothing" | "plain" | Mark["export"] = "nothing";
+  /** The topics of the export. */
+  readonly #topics = new Map<string, TopicShape>();
+  /** The names that they get. A topic without one is skipped. */
+  readonly #names = new Map<string, string>();
+  /** Partitions of the export that have not begun yet. */
+  #missing = 0;
+  readonly #begun = new Set<string>();
+  readonly #renumbered = new Set<string>();
+  #target: ImportTarget | undefined;
+
+  constructor(context: Context, sink: ImportSink, choice: PartitionsChoice) {
+    this.#context = context;
+    this.#sink = sink;
+    this.#choice = choice;
+  }
+
+  /** Where the next record goes; undefined if its topic was not chosen. */
+  async target(): Promise<ImportTarget | undefined> {
+    if (this.#state === "nothing") await this.#beginPlain();
+    if (this.#state === "plain" || this.#state === "partition") return this.#target;
+    throw malformed("it has a record outside of a partition");
+  }
+
+  async take(mark: Mark): Promise<void> {
+    if (this.#state === "plain" || this.#state === "end") {
+      throw malformed("it has several exports; import them one by one");
+    }
+    if (mark.export === "topic") {
+      this.#addTopic(mark);
+    } else {
+      if (this.#state === "topic") await this.#prepare();
+      if (mark.export === "partition") await this.#beginPartition(mark);
+      else if (this.#missing > 0)
+        throw malformed(`it lacks ${counted(this.#missing, "partition")}`);
+    }
+    this.#state = mark.export;
+  }
+
+  /** Call it at the end of the input. */
+  end(): void {
+    if (this.#state === "topic" || this.#state === "partition") {
+      throw malformed("its last line is missing, so the export failed or the file is truncated");
+    }
+    if (this.#renumbered.size === 0) return;
+    const names = namesInWords([...this.#renumbered]);
+    const text = `offsets are not kept in ${names}: in the export, partitions begin above 0, at their first_offset`;
+    notice(this.#context, text);
+  }
+
+  async #beginPlain(): Promise<void> {
+    const { topic = DEFAULT_TOPIC, partition } = this.#choice;
+    if (partition === ALL_PARTITIONS) {
+      throw refused(
+        "the input is not the export of a whole topic: name one --partition, or distribute the records by their keys with proglog produce --partition all --format json",
+      );
+    }
+    if (partition === undefined && topic !== DEFAULT_TOPIC) {
+      const found = await this.#sink.topic(topic);
+      const remedy = "choose one with --partition, or use proglog produce --partition all";
+      if (found !== undefined) noticeOfFirstPartition(this.#context, found, remedy);
+    }
+    this.#target = { topic, partition: partition ?? 0, create: topic !== DEFAULT_TOPIC };
+    await this.#sink.begin(this.#target);
+    this.#state = "plain";
+  }
+
+  #addTopic(topic: TopicShape): void {
+    const { partition } = this.#choice;
+    if (typeof partition === "number") {
+      throw refused(
+        `the input has the whole topic ${topic.name}, which cannot go into one partition: leave out --partition ${partition}`,
+      );
+    }
+    if (this.#state === "partition" || this.#topics.has(topic.name)) {
+      throw malformed(`it has the topic ${topic.name} twice, or after records`);
+    }
+    this.#missing += topic.partitions;
+    if (this.#missing > limits.exportPartitionsMax) {
+      throw malformed(`it has more than ${limits.exportPartitionsMax} partitions`);
+    }
+    this.#topics.set(topic.name, topic);
+  }
+
+  /** `--topic` renames the only topic of an export, and selects one of several. */
+  #chosen(): TopicShape[] {
+    const { topic } = this.#choice;
+    if (topic === undefined || this.#topics.size === 1) return [...this.#topics.values()];
+    const selected = this.#topics.get(topic);
+    if (selected !== undefined) return [selected];
+    throw refused(`in the input, ${unknownTopic(topic, this.#topics.keys()).message}`);
+  }
+
+  async #prepare(): Promise<void> {
+    const missing: TopicShape[] = [];
+    const chosen = this.#chosen();
+    for (const original of chosen) {
+      const { partitions, settings } = original;
+      const { topic: name = original.name } = this.#choice;
+      checkNotInternal(name);
+      this.#names.set(original.name, name);
+      const found = name === DEFAULT_TOPIC ? DEFAULT_SHAPE : await this.#sink.topic(name);
+      if (found === undefined) missing.push({ name, partitions, settings });
+      else if (found.partitions === partitions) noticeOfSettings(this.#context, original, found);
+      else throw otherCount(found, partitions);
+    }
+    for (const topic of missing) await this.#sink.create(creatable(this.#context, topic));
+    const { json, terminal } = this.#context;
+    for (const { name, partitions } of json ? [] : chosen) {
+      terminal.say(`importing ${this.#names.get(name) ?? name}: ${partitionsInWords(partitions)}`);
+    }
+  }
+
+  async #beginPartition({ topic, partition, firstOffset }: PartitionMark): Promise<void> {
+    const key = `${topic}/${partition}`;
+    if (partition >= (this.#topics.get(topic)?.partitions ?? 0) || this.#begun.has(key)) {
+      throw malformed(`it has an unexpected partition ${partition} of ${topic}`);
+    }
+    this.#begun.add(key);
+    this.#missing -= 1;
+    const name = this.#names.get(topic);
+    this.#target = name === undefined ? undefined : { topic: name, partition, create: false };
+    if (this.#target === undefined) return;
+    if (firstOffset > 0) this.#renumbered.add(this.#target.topic);
+    await this.#sink.begin(this.#target);
+  }
+}
+
+/** With more partitions, new records of a key would go elsewhere than the imported ones. */
+function otherCount({ name, partitions }: TopicShape, exported: number): ProglogError {
+  const canGrow = partitions < exported && name !== DEFAULT_TOPIC;
+  const grow = canGrow ? `run proglog topic set ${name} --partitions ${exported}, or ` : "";
+  return refused(
+    `the topic ${name} has ${counted(partitions, "partition")}, but its export has ${exported}: ${grow}import into a new topic`,
+  );
+}
+
+function refused(message: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", message);
+}
+
+function malformed(reason: string): ProglogError {
+  return refused(`the input is not one complete export: ${reason}`);
+}

@@ -1,0 +1,180 @@
+/** Where `log import` appends: in the directory of a stopped server, or through a running cluster. */
+import { startReplica } from "../../agent/index.ts";
+import type { DataLog } from "../../agent/index.ts";
+import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, ProglogError } from "../../base/index.ts";
+import type { RecordInput, TopicPartition } from "../../base/index.ts";
+import type { Client, Producer } from "../../client/index.ts";
+import { currentTopicIfAny, endOf, findTopic, shapeOf } from "../topic-shape.ts";
+import type { TopicShape } from "../topic-shape.ts";
+import { shapeInLog } from "./export-source.ts";
+
+export interface ImportTarget extends TopicPartition {
+  /** The first append creates a missing topic. */
+  readonly create: boolean;
+}
+
+export interface ImportSink {
+  /** Number of records that are durable. They are the first ones that were sent. */
+  readonly appended: number;
+  /** Not for `default`. Undefined if it does not exist. */
+  topic(name: string): Promise<TopicShape | undefined>;
+  create(topic: TopicShape): Promise<void>;
+  /** Makes the records so far durable. The next ones go to `target`. */
+  begin(target: ImportTarget): Promise<void>;
+  /** Resolves when there is room for the next one. */
+  send(record: RecordInput): Promise<void>;
+  /** Appends a batch with one record. */
+  sendBatch(batch: Uint8Array): Promise<void>;
+  /** Resolves when all records are durable. */
+  finish(): Promise<void>;
+}
+
+export class ClusterSink implements ImportSink {
+  readonly #client: Client;
+  readonly #timeoutMs: number;
+  readonly #signal: AbortSignal;
+  /** One for all topics, because a log remembers a limited number of producers. */
+  #producer: Producer | undefined;
+  #target: ImportTarget | undefined;
+  #isCurrent = false;
+  appended = 0;
+
+  constructor(client: Client, timeoutMs: number, signal: AbortSignal) {
+    this.#client = client;
+    this.#timeoutMs = timeoutMs;
+    this.#signal = signal;
+  }
+
+  async topic(name: string): Promise<TopicShape | undefined> {
+    const find = this.#isCurrent ? findTopic : currentTopicIfAny;
+    const topic = await find(this.#client, name, this.#signal);
+    this.#isCurrent = true;
+    return topic && shapeOf(topic);
+  }
+
+  async create({ name, partitions, settings }: TopicShape): Promise<void> {
+    await this.#client.createTopic(name, { partitions, settings, signal: this.#signal });
+  }
+
+  async begin(target: ImportTarget): Promise<void> {
+    await this.#producer?.flush();
+    this.#target = target;
+  }
+
+  async send(record: RecordInput): Promise<void> {
+    const target = this.#current;
+    this.#producer ??= this.#open(target);
+    const { ack } =
+      this.#producer.trySend(record, target) ?? (await this.#producer.send(record, target));
+    // Closing the producer reports why an append failed.
+    ack.then(
+      () => (this.appended += 1),
+      () => undefined,
+    );
+  }
+
+  async sendBatch(batch: Uint8Array): Promise<void> {
+    const { topic, partition, create } = this.#current;
+    await this.#producer?.flush();
+    const log = this.#client.topic(topic, { partition, create });
+    await log.produceBatch(batch, await endOf(log, this.#signal), this.#signal);
+    this.appended += 1;
+  }
+
+  async finish(): Promise<void> {
+    await this.#producer?.close();
+  }
+
+  get #current(): ImportTarget {
+    assert(this.#target !== undefined, "records follow begin");
+    return this.#target;
+  }
+
+  #open({ topic, partition, create }: ImportTarget): Producer {
+    const log =
+      topic === DEFAULT_TOPIC ? this.#client : this.#client.topic(topic, { partition, create });
+    return log.producer({ deliveryTimeoutMs: this.#timeoutMs });
+  }
+}
+
+type Replica = Awaited<ReturnType<typeof startReplica>>;
+
+export class DirectorySink implements ImportSink, AsyncDisposable {
+  readonly #replica: Replica;
+  readonly #data: DataLog;
+  readonly #builder = new BatchBuilder();
+  #target: ImportTarget | undefined;
+  appended = 0;
+
+  static async open(data: DataLog, dataDir: string): Promise<DirectorySink> {
+    refuseShared(data, dataDir);
+    const { clusterId, name: id } = data.directory.meta;
+    const replica = await startReplica(data, {
+      describe: () => ({ rpcAddress: "", httpAddress: "", fsyncRelaxed: false, clusterId, id }),
+    });
+    return new DirectorySink(replica, data);
+  }
+
+  private constructor(replica: Replica, data: DataLog) {
+    this.#replica = replica;
+    this.#data = data;
+  }
+
+  topic(name: string): Promise<TopicShape | undefined> {
+    const topic = this.#data.log.topics.named(name);
+    return Promise.resolve(topic && shapeInLog(topic));
+  }
+
+  create({ name, partitions, settings }: TopicShape): Promise<void> {
+    return this.#replica.changeTopic({ kind: "create", name, partitions, settings });
+  }
+
+  async begin(target: ImportTarget): Promise<void> {
+    await this.finish();
+    this.#target = target;
+  }
+
+  async send(record: RecordInput): Promise<void> {
+    if (this.#builder.add(record, Date.now())) return;
+    await this.finish();
+    this.#builder.add(record, Date.now());
+  }
+
+  async sendBatch(batch: Uint8Array): Promise<void> {
+    await this.finish();
+    await this.#append(batch, 1);
+  }
+
+  async finish(): Promise<void> {
+    const { count } = this.#builder;
+    if (count > 0) await this.#append(this.#builder.finish(), count);
+  }
+
+  async #append(batch: Uint8Array, count: number): Promise<void> {
+    assert(this.#target !== undefined, "records follow begin");
+    await this.#replica.appendBatch(batch, { to: this.#target });
+    this.appended += count;
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#replica.close();
+  }
+}
+
+/** Rejects the directory of a server that has others: they would not get the records. */
+function refuseShared({ directory, log }: DataLog, dataDir: string): void {
+  const { clusterId, replicaId } = directory.meta;
+  const others = membersOf(log.hardState.configuration).filter(
+    (member) => member.replicaId !== replicaId,
+  );
+  if (clusterId === "") {
+    const text = `the server of ${dataDir} has not joined a cluster yet: start it, and import to --address`;
+    throw new ProglogError("CONFIGURATION", text);
+  }
+  if (others.length === 0) return;
+  const names = others.map(({ name }) => name).toSorted();
+  throw new ProglogError(
+    "CONFIGURATION",
+    `the log in ${dataDir} is shared with ${names.join(", ")}: import to --address of one of the servers`,
+  );
+}

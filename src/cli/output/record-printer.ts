@@ -1,0 +1,48 @@
+import { encodeBase64, recordToJson } from "../../api/index.ts";
+import { printable } from "../../base/index.ts";
+import type { LogRecord } from "../../client/index.ts";
+import type { Output } from "./output.ts";
+
+export const RECORD_FORMATS = ["value", "json", "base64", "columns"] as const;
+export type RecordFormat = (typeof RECORD_FORMATS)[number];
+
+export type RecordPrinter = (record: LogRecord, partition: number) => void;
+
+const EMPTY = new Uint8Array(0);
+
+/** Prints the records of `consume`. With `wholeTopic`, JSON lines say where each record is from. */
+export function printerOf(
+  out: Output,
+  format: RecordFormat,
+  keySeparator: string | undefined,
+  wholeTopic: string | undefined,
+): RecordPrinter {
+  switch (format) {
+    case "value":
+      return ({ key, value }) => {
+        if (keySeparator !== undefined) {
+          out.write(key ?? EMPTY);
+          out.write(keySeparator);
+        }
+        if (value !== null) out.write(value);
+        out.write("\n");
+      };
+    case "base64":
+      return ({ key, value }) => {
+        const start = keySeparator === undefined ? "" : encodeBase64(key ?? EMPTY) + keySeparator;
+        out.line(start + encodeBase64(value ?? EMPTY));
+      };
+    case "columns":
+      return ({ offset, key, value }, partition) =>
+        out.line(`${partition}\t${offset}\t${column(key)}\t${column(value)}`);
+    case "json":
+      if (wholeTopic === undefined) return (record) => out.line(recordToJson(record));
+      return (record, partition) =>
+        out.line(recordToJson(record, { topic: wholeTopic, partition }));
+  }
+}
+
+/** Tabs and line breaks are escaped, so that each record is one line of four columns. */
+function column(bytes: Uint8Array | null): string {
+  return printable(Buffer.from(bytes ?? EMPTY).toString());
+}

@@ -1,0 +1,113 @@
+/** `produce` and `consume` with topics of several partitions. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { TestContext } from "node:test";
+import { runCli, startServer } from "../../test/support/server.ts";
+import type { CliResult } from "../../test/support/server.ts";
+import { partitionOfKey } from "../base/index.ts";
+
+type Cli = (line: string, input?: string) => Promise<CliResult>;
+
+async function withOrders(t: TestContext): Promise<Cli> {
+  const env = { PROGLOG_ADDRESS: (await startServer(t)).rpcAddress };
+  const cli: Cli = (line, input = "") => runCli(line.split(" "), { env, input });
+  await cli("topic create orders -p 4 --retention 7d");
+  return cli;
+}
+
+const sorted = ({ stdout }: CliResult): string[] => stdout.split("\n").slice(0, -1).sort();
+
+test("with --partition all, keys choose the partitions, and all are read", async (t) => {
+  const cli = await withOrders(t);
+  const keys = ["a", "b", "c", "d", "e", "f", "customer-1"];
+  const lines = keys.map((key) => `${key}:v:${key}`);
+  const produced = await cli("produce orders -p all -K :", lines.join("\n"));
+  assert.match(produced.stderr, /^proglog: 7 records appended to [2-4] partitions\n$/);
+  assert.deepEqual(sorted(await cli("consume orders -p all -K :")), lines.toSorted());
+  for (const line of sorted(await cli("consume -t orders -p all --format columns"))) {
+    const [partition, , key = "", value] = line.split("\t");
+    assert.deepEqual([partition, value], [String(partitionOfKey(Buffer.from(key), 4)), `v:${key}`]);
+  }
+  const one = await cli("produce orders -p all -k customer-1 --value x --json");
+  assert.equal((JSON.parse(one.stdout) as { partition: number }).partition, 1);
+  const json = sorted(await cli("consume orders -p all --json"));
+  assert.ok(json.some((line) => /"topic":"orders","partition":1,.*"value":"x"/.test(line)));
+});
+
+test("without a partition, commands say once that they use partition 0", async (t) => {
+  const cli = await withOrders(t);
+  for (const line of ["produce orders -k a", "consume orders", "consume orders --json"]) {
+    const { code, stderr } = await cli(line, "1\n2\n");
+    assert.equal(code, 0);
+    assert.equal(stderr.match(/only partition 0 of 4 of orders: .*--partition all/g)?.length, 1);
+  }
+  assert.deepEqual(await cli("consume orders -p 0"), { code: 0, stdout: "1\n2\n", stderr: "" });
+});
+
+test("--last and --from apply to each partition", async (t) => {
+  const cli = await withOrders(t);
+  await cli("produce orders -p 1", "a\nb\nc\n");
+  await cli("produce orders -p 3", "d\n");
+  await cli("produce -p all", "e\nf\n");
+  for (const [line, values] of [
+    ["consume orders -p all --last 2", "bcd"],
+    ["consume orders -p all --last 0", ""],
+    ["consume orders -p all --from 0", "abcd"],
+    ["consume orders -p 1 --last 9", "abc"],
+    ["consume orders -p 1 --last 2 -n 1", "b"],
+    ["consume -p all --last 1", "f"],
+  ] as const) {
+    const result = await cli(line);
+    assert.deepEqual([sorted(result).join(""), result.stderr], [values, ""], line);
+  }
+});
+
+test("a key separator can be a tab, and a line without one is named", async (t) => {
+  const cli = await withOrders(t);
+  const { stderr } = await cli("produce -K \\t -k other", "k\ta\tb\nplain\nagain\n");
+  assert.match(stderr, /^proglog: line 2 has no key separator.*\nproglog: 3 records/);
+  await cli("produce -K , --format base64", "AA==,/w==\n");
+  assert.equal((await cli("consume -K = -n 2")).stdout, "k=a\tb\nother=plain\n");
+  assert.equal((await cli("consume --format columns -n 1")).stdout, "0\t0\tk\ta\\u0009b\n");
+  assert.equal((await cli("consume -K , --format base64 --last 1")).stdout, "AA==,/w==\n");
+});
+
+test("--compression stores fewer bytes", async (t) => {
+  const cli = await withOrders(t);
+  const line = `${"a".repeat(10_000)}\n`;
+  for (const [partition, codec] of ["none", "gzip", "lz4"].entries()) {
+    await cli(`produce orders -p ${partition} -z ${codec}`, line);
+  }
+  assert.equal((await cli("consume orders -p all")).stdout, line.repeat(3));
+  const { partitions } = JSON.parse((await cli("topic describe orders --json")).stdout) as {
+    partitions: { size_bytes: number }[];
+  };
+  assert.deepEqual(
+    partitions.map(({ size_bytes: bytes }) => bytes > 1_000),
+    [true, false, false, false],
+  );
+});
+
+test("describe shows a topic, and delete says what it had", async (t) => {
+  const cli = await withOrders(t);
+  await cli("produce orders -p 2", "a\nb\n");
+  const { stdout } = await cli("topic describe orders");
+  assert.match(stdout, /^orders: 4 partitions, 2 records, \d+ bytes; retention: 604800000 ms\n/);
+  assert.match(stdout, /^ +2 +0 +2 +2 +\d+$/m);
+  assert.match(stdout, /^retention\.ms +604800000$/m);
+  assert.deepEqual(await cli("topic describe orders --json"), await cli("topic list --json"));
+  assert.match((await cli("topic describe order")).stderr, /did you mean "orders"/);
+  assert.deepEqual(await cli("topic delete orders"), {
+    code: 0,
+    stdout: "orders was deleted\n",
+    stderr: "proglog: it had 2 records in 4 partitions\n",
+  });
+});
+
+test("the help has a command's own options first, and no former spellings", async () => {
+  for (const command of ["produce", "consume", "mirror", "log import", "topic create"]) {
+    const { stdout } = await runCli([...command.split(" "), "--help"]);
+    assert.match(stdout, /-p, --partition[^]*--json[^]*Connection options:[^]*--tls-ca/, command);
+    assert.doesNotMatch(stdout, /ndjson|"lines"/);
+  }
+});

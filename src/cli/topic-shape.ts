@@ -1,0 +1,139 @@
+/** What commands need to know of a topic before they read, write or copy it. */
+import { checkNewTopicSettings, DEFAULT_TOPIC, GROUPS_TOPIC, ProglogError } from "../base/index.ts";
+import type { TopicInfo, TopicSettings } from "../base/index.ts";
+import type { Client, Topic } from "../client/index.ts";
+import { namesInWords } from "./output/names.ts";
+import { notice } from "./output/notice.ts";
+import type { Context } from "./run.ts";
+
+/** All that is needed to create a topic again. */
+export interface TopicShape {
+  readonly name: string;
+  readonly partitions: number;
+  readonly settings: TopicSettings;
+}
+
+export const DEFAULT_SHAPE: TopicShape = { name: DEFAULT_TOPIC, partitions: 1, settings: {} };
+
+export function shapeOf({ name, partitions, settings }: TopicInfo): TopicShape {
+  return { name, partitions: partitions.length, settings };
+}
+
+/** The topic on a server; undefined if it does not exist, or if the client may not use it. */
+export async function findTopic(
+  client: Client,
+  name: string,
+  signal: AbortSignal,
+): Promise<TopicInfo | undefined> {
+  // A name comes before all others that begin with it.
+  for await (const topic of client.topics({ prefix: name, signal })) {
+    return topic.name === name ? topic : undefined;
+  }
+  return undefined;
+}
+
+/**
+ * Like `findTopic`, but the server first catches up with the leader, and a missing topic is the server's own error,
+ * which names a similar topic or the missing permission.
+ */
+export async function currentTopic(
+  client: Client,
+  name: string,
+  signal: AbortSignal,
+): Promise<TopicInfo> {
+  await client.topic(name, { partition: 0 }).offsets({ consistency: "linearizable", signal });
+  return client.describeTopic(name, { signal });
+}
+
+/** Like `currentTopic`; undefined if the topic does not exist. */
+export function currentTopicIfAny(
+  client: Client,
+  name: string,
+  signal: AbortSignal,
+): Promise<TopicInfo | undefined> {
+  return currentTopic(client, name, signal).catch((error: unknown) => {
+    if (ProglogError.from(error).code !== "UNKNOWN_LOG") throw error;
+    return undefined;
+  });
+}
+
+/** The offset of the next append, as the leader knows it; 0 if that append creates the topic. */
+export async function endOf(log: Topic, signal: AbortSignal): Promise<number> {
+  try {
+    return (await log.offsets({ consistency: "linearizable", signal })).next;
+  } catch (error) {
+    if (ProglogError.from(error).code === "UNKNOWN_LOG") return 0;
+    throw error;
+  }
+}
+
+/** Without `--partition`, a command uses only the first partition, which looks like lost or misplaced records. */
+export async function noticeOfPartitions(
+  context: Context,
+  client: Client,
+  name: string,
+  remedy: string,
+): Promise<void> {
+  if (name === DEFAULT_TOPIC) return;
+  // The command's own call reports the error, if it has one too.
+  const topic = await findTopic(client, name, context.signal).catch(() => undefined);
+  if (topic !== undefined) noticeOfFirstPartition(context, shapeOf(topic), remedy);
+}
+
+export function noticeOfFirstPartition(context: Context, topic: TopicShape, remedy: string): void {
+  if (topic.partitions === 1) return;
+  notice(context, `using only partition 0 of ${topic.partitions} of ${topic.name}: ${remedy}`);
+}
+
+/** For a copy of `default` that could be taken for a copy of everything. */
+export async function noticeOfOtherTopics(
+  context: Context,
+  client: Client,
+  remedy: string,
+): Promise<void> {
+  const names: string[] = [];
+  try {
+    for await (const { name } of client.topics({ signal: context.signal })) names.push(name);
+  } catch {
+    // A server of release 0.1.0 has no topics. The copy itself reports other errors.
+  }
+  noticeOfDefault(context, names, remedy);
+}
+
+export function noticeOfDefault(context: Context, others: readonly string[], remedy: string): void {
+  const names = others.filter((name) => name !== GROUPS_TOPIC);
+  if (names.length === 0) return;
+  notice(context, `copying only the topic default, not ${namesInWords(names)}: ${remedy}`);
+}
+
+/** Without the misspelt settings that release 0.2.0 has stored. They have no effect, and a new topic rejects them. */
+export function creatable(
+  context: Context,
+  { name, partitions, settings }: TopicShape,
+): TopicShape {
+  const accepted = Object.entries(settings).filter(([key]) => {
+    const others = Object.entries(settings).filter(([other]) => other !== key);
+    try {
+      checkNewTopicSettings(settings, Object.fromEntries(others));
+      return true;
+    } catch (error) {
+      notice(context, `the copy of ${name} lacks a setting: ${ProglogError.from(error).message}`);
+      return false;
+    }
+  });
+  return { name, partitions, settings: Object.fromEntries(accepted) };
+}
+
+/** A copy does not change the settings of a topic that exists. */
+export function noticeOfSettings(context: Context, original: TopicShape, copy: TopicShape): void {
+  const names = new Set([...Object.keys(original.settings), ...Object.keys(copy.settings)]);
+  const others = [...names].filter((name) => original.settings[name] !== copy.settings[name]);
+  if (others.length === 0) return;
+  const text = `the target ${copy.name} keeps its own settings, which differ from the original in ${others.sort().join(", ")}`;
+  notice(context, text);
+}
+
+/** `partition 0`, `partitions 0 to 3`. */
+export function partitionsInWords(count: number): string {
+  return count === 1 ? "partition 0" : `partitions 0 to ${count - 1}`;
+}
