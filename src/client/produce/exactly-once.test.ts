@@ -3,14 +3,24 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LogServer } from "../../../test/support/log-server.ts";
 import { seededRandom } from "../../base/index.ts";
+import { inflateInPieces } from "../../compression/index.ts";
+import { ClusterLog, type Replica } from "../../replica/index.ts";
 import { startFixture } from "../../replica/testing/harness.ts";
-import { connect, type Sent } from "../index.ts";
+import { type Compression, connect, type Sent } from "../index.ts";
 
-const COUNT = 20_000;
+function topicsOf(replica: Replica): ClusterLog {
+  const gate = { enter: () => undefined, leave: () => undefined };
+  return new ClusterLog(replica, { gate, ask: () => assert.fail("this server is the leader") });
+}
 
-test("every record is in the log once and in order, however often connections break", async () => {
-  const { replica } = await startFixture();
-  await using server = await LogServer.start(replica);
+test("every record is in the log once and in order, however often connections break", () =>
+  sendWhileConnectionsBreak("none", 20_000));
+
+test("the same holds for compressed batches", () => sendWhileConnectionsBreak("gzip", 2_000));
+
+async function sendWhileConnectionsBreak(compression: Compression, count: number): Promise<void> {
+  const { replica } = await startFixture(undefined, { inflate: inflateInPieces });
+  await using server = await LogServer.start(topicsOf(replica));
   const retry = { attemptsMax: 50, delayMsMin: 1, delayMsMax: 10 };
   await using client = connect(`127.0.0.1:${server.port}`, { retry });
   await using reader = connect(`127.0.0.1:${server.port}`, { retry });
@@ -23,36 +33,36 @@ test("every record is in the log once and in order, however often connections br
 
   const seen: number[] = [];
   const following = (async () => {
-    for await (const { offset, value } of reader.records({ follow: true, limit: COUNT })) {
+    for await (const { offset, value } of reader.records({ follow: true, limit: count })) {
       assert.equal(offset, seen.length);
       seen.push(Number(Buffer.from(value ?? []).toString()));
     }
   })();
 
-  await using producer = client.producer({ batchBytesMax: 2000 });
+  await using producer = client.producer({ batchBytesMax: count / 10, compression });
   const sent: Sent[] = [];
-  for (let i = 0; i < COUNT; i++) {
+  for (let i = 0; i < count; i++) {
     sent.push(await producer.send({ value: Buffer.from(String(i)) }));
-    if (random.u32() % 1000 === 0) cutAll();
+    if (random.u32() % (count / 20) === 0) cutAll();
   }
   await producer.flush();
   const acks = await Promise.all(sent.map(({ ack }) => ack));
   await following;
 
-  const numbers = Array.from({ length: COUNT }, (_, i) => i);
+  const numbers = Array.from({ length: count }, (_, i) => i);
   assert.deepEqual(
     acks.map(({ offset }) => offset),
     numbers,
   );
   assert.deepEqual(seen, numbers);
-  assert.equal(replica.highWatermark, COUNT);
-  assert.ok(cuts > 10, `${cuts} connections were cut`);
+  assert.equal(replica.highWatermark, count);
+  assert.ok(cuts > count / 2_000, `${cuts} connections were cut`);
   await replica.close();
-});
+}
 
 test("once a producer is identified, an earlier producer with the same name cannot append", async () => {
   const { replica } = await startFixture();
-  await using server = await LogServer.start(replica);
+  await using server = await LogServer.start(topicsOf(replica));
   await using client = connect(`127.0.0.1:${server.port}`);
   const first = client.producer({ name: "mirror" });
   await (

@@ -1,15 +1,24 @@
 /** Kafka's clients of several languages write and read, each other's records and ours. */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import { BATCH_CODEC, batchEndOffset, readBatchHeader } from "../../../src/base/index.ts";
+import {
+  BATCH_CODEC,
+  batchEndOffset,
+  partitionOfKey,
+  readBatchHeader,
+} from "../../../src/base/index.ts";
 import type { BatchHeader } from "../../../src/base/index.ts";
 import type { Topic } from "../../../src/client/index.ts";
 import { FIND_COORDINATOR } from "../../../src/kafka/messages/index.ts";
 import { HANDLERS } from "../../../src/kafka/requests/index.ts";
 import { startTestServer } from "../../../src/testing/index.ts";
 import type { TestServer } from "../../../src/testing/index.ts";
+import { PARTITION_COUNTS, randomKeys } from "../../support/keys.ts";
 import { proglog } from "../support/agent.ts";
+import { installClient } from "./clients/install.ts";
 import type { KafkaClientName } from "./clients/install.ts";
 import { kafkajsWriter, KafkaProgram, kcat, needsClients } from "./kafka-clients.ts";
 import type {
@@ -50,6 +59,23 @@ const WRITERS: readonly Writer[] = [
   { name: "kafkajs", codecs: ["none", "gzip"], reader: "java" },
 ];
 const PROGRAMS = ["java", "confluent", "aiokafka", "franz-go"] as const;
+
+test("10,000 keys have the same partitions as in Java's client", needsClients("java"), async () => {
+  const keys = randomKeys();
+  // Java runs the source file in place of the installed program, with the same jars.
+  const [java, ...args] = await installClient("java");
+  const source = join(import.meta.dirname, "Partitions.java");
+  const output = execFileSync(
+    java,
+    [...args.slice(0, -1), source, ...PARTITION_COUNTS.map(String)],
+    {
+      input: keys.map((key) => `${key.toString("hex")}\n`).join(""),
+      encoding: "utf8",
+    },
+  );
+  const ours = keys.flatMap((key) => PARTITION_COUNTS.map((count) => partitionOfKey(key, count)));
+  assert.deepEqual(output.trim().split("\n").map(Number), ours);
+});
 
 describe("Kafka's clients", () => {
   let server: TestServer;
