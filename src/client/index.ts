@@ -71,11 +71,7 @@ export type {
   CreateTopicOptions,
   TopicRetention,
 } from "./topics/administration.ts";
-export {
-  type PartitionOffsets,
-  type TopicProduceAnswer,
-  WholeTopic,
-} from "./topics/whole-topic.ts";
+export { type PartitionOffsets, WholeTopic } from "./topics/whole-topic.ts";
 export type { TopicStream } from "./consume/topic-stream.ts";
 export type { TypedTopic, TypedTopicStream } from "./typed/typed-topic.ts";
 export { bytes, type Codec, json, type JsonValue, text } from "./typed/codec.ts";
@@ -91,6 +87,7 @@ export type {
   ProduceOptions,
   ReadOptions,
   RecordsOptions,
+  TopicProduceAnswer,
   TopicRecordsOptions,
 } from "./options.ts";
 export { type Ack, Sent, type TopicAck } from "./produce/pending-batch.ts";

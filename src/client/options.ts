@@ -37,6 +37,10 @@ export interface ProduceAnswer {
   readonly duplicate: boolean;
 }
 
+export interface TopicProduceAnswer extends ProduceAnswer {
+  readonly partition: number;
+}
+
 export interface ReadOptions extends CallOptions {
   /**
    * `linearizable`: the read includes every record acknowledged to any client before the call.

@@ -1,6 +1,6 @@
 /** The client and `openLog` say once what they leave out. Warnings are per process, so names differ. */
 import assert from "node:assert/strict";
-import { after, before, test } from "node:test";
+import { after, before, describe, test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { Connection } from "../../src/client/connection/connection.ts";
 import type { Client } from "../../src/client/index.ts";
@@ -29,133 +29,135 @@ const SEVERAL = [
   "burst-999",
 ];
 
-let server: TestServer;
-before(async () => {
-  const topics = SEVERAL.map((name) => ({ name, partitions: 3 }));
-  server = await startTestServer({ topics: [...topics, { name: "single" }] });
-});
-after(() => server.close());
+describe("warnings", () => {
+  let server: TestServer;
+  before(async () => {
+    const topics = SEVERAL.map((name) => ({ name, partitions: 3 }));
+    server = await startTestServer({ topics: [...topics, { name: "single" }] });
+  });
+  after(() => server.close());
 
-/** The warnings of a program that does its work and closes its client. */
-async function warningsOf(
-  work: (client: Client) => Promise<unknown>,
-  options = {},
-): Promise<string[]> {
-  const seen: string[] = [];
-  const { emitWarning } = process as { emitWarning: unknown };
-  Object.assign(process, { emitWarning: (text: string) => seen.push(text) });
-  try {
-    await using client = server.client(options);
-    await work(client);
-  } finally {
-    Object.assign(process, { emitWarning });
+  /** The warnings of a program that does its work and closes its client. */
+  async function warningsOf(
+    work: (client: Client) => Promise<unknown>,
+    options = {},
+  ): Promise<string[]> {
+    const seen: string[] = [];
+    const { emitWarning } = process as { emitWarning: unknown };
+    Object.assign(process, { emitWarning: (text: string) => seen.push(text) });
+    try {
+      await using client = server.client(options);
+      await work(client);
+    } finally {
+      Object.assign(process, { emitWarning });
+    }
+    return seen;
   }
-  return seen;
-}
 
-for (const [topic, use] of Object.entries(WAYS)) {
-  test(`${topic} without a partition warns once, and names "all"`, async () => {
-    const [first = "", ...more] = await warningsOf((client) => use(client, topic));
-    assert.match(first, new RegExp(`"${topic}" has 3 partitions.*partition 0.*"all"`));
-    assert.deepEqual([...more, ...(await warningsOf((client) => use(client, topic)))], []);
-  });
-}
-
-test("the topic of connect has two names, and warns too", async () => {
-  for (const option of ["topic", "log"]) {
-    const name = `option-${option}`;
-    const seen = await warningsOf((client) => client.produce({ value: "x" }), { [option]: name });
-    assert.match(seen.join(), new RegExp(`^the topic "${name}" has 3`));
+  for (const [topic, use] of Object.entries(WAYS)) {
+    test(`${topic} without a partition warns once, and names "all"`, async () => {
+      const [first = "", ...more] = await warningsOf((client) => use(client, topic));
+      assert.match(first, new RegExp(`"${topic}" has 3 partitions.*partition 0.*"all"`));
+      assert.deepEqual([...more, ...(await warningsOf((client) => use(client, topic)))], []);
+    });
   }
-  assert.throws(() => server.client({ topic: "a", log: "b" }), { code: "INVALID_ARGUMENT" });
-});
 
-test("a named partition, a single one and a whole topic cause no warning", async () => {
-  const seen = await warningsOf(async (client) => {
-    await client.topic("named", { partition: 0 }).produce({ value: "x" });
-    await client.topic("named", { partition: "all" }).produce({ value: "x" });
-    await client.topic("single").produce({ value: "x" });
-    await client.produce({ value: "x" });
-  });
-  assert.deepEqual(seen, []);
-});
-
-test("a thousand topics need a few lookups, also one after another", async (t) => {
-  const calls = t.mock.method(Connection.prototype, "unary");
-  const seen = await warningsOf(async (client) => {
-    const signal = AbortSignal.abort();
-    for (let at = 0; at < 1_000; at++) {
-      await assert.rejects(client.topic(`burst-${at}`).offsets({ signal }));
-      await nextTurn();
+  test("the topic of connect has two names, and warns too", async () => {
+    for (const option of ["topic", "log"]) {
+      const name = `option-${option}`;
+      const seen = await warningsOf((client) => client.produce({ value: "x" }), { [option]: name });
+      assert.match(seen.join(), new RegExp(`^the topic "${name}" has 3`));
     }
+    assert.throws(() => server.client({ topic: "a", log: "b" }), { code: "INVALID_ARGUMENT" });
   });
-  assert.deepEqual(seen.map((text) => text.split('"')[1]).sort(), ["burst-77", "burst-999"]);
-  const lookups = calls.mock.calls.filter(({ arguments: [name] }) => name === "ListTopics");
-  assert.ok(lookups.length < 2 * limits.unnamedLookupsBurstMax, `${lookups.length} lookups`);
-});
 
-test("ignored fields and options are named once, with the nearest right one", async () => {
-  const seen = await warningsOf(async (client) => {
-    await using producer = client.producer({ lingerms: 1 } as object);
-    for (let round = 0; round < 2; round++) {
-      await assert.rejects(client.produce({ vaule: "x" } as never), { code: "INVALID_ARGUMENT" });
-      await client.produce({ value: "x", timestamp: 5 } as never);
-      await producer.send(
-        { value: "x", partition: 1, other: undefined } as never,
-        { topik: "a" } as object,
-      );
-    }
-    // The fields of a record that was read are no mistake.
-    await producer.send(await client.read(0));
+  test("a named partition, a single one and a whole topic cause no warning", async () => {
+    const seen = await warningsOf(async (client) => {
+      await client.topic("named", { partition: 0 }).produce({ value: "x" });
+      await client.topic("named", { partition: "all" }).produce({ value: "x" });
+      await client.topic("single").produce({ value: "x" });
+      await client.produce({ value: "x" });
+    });
+    assert.deepEqual(seen, []);
   });
-  const expected = [
-    /"lingerms".*"lingerMs"\?/,
-    /"vaule".*"value"\?/,
-    /"timestamp".*"timestampMs"\?/,
-    /"topik".*"topic"\?/,
-    /"partition".*client\.topic/,
-  ];
-  assert.equal(seen.length, expected.length, seen.join("\n"));
-  for (const [at, words] of expected.entries()) assert.match(seen[at] ?? "", words);
-});
 
-test("openLog takes headers as an object, reads text and JSON, and warns alike", async (t) => {
-  const seen = await warningsOf(async () => {
-    await using log = await openLog(makeFolder(t), { fsync: false, retentionMS: 1 } as object);
-    await log.createTopic("visits", { partitions: 2 });
-    const second = log.topic("visits", { partition: 1 });
-    const headers = { kind: "a", none: null, absent: undefined };
-    await second.append(Array.from({ length: 10_001 }, () => ({ value: "[1]", headers })));
-    let last;
-    for await (const record of second.records()) last = record;
-    for (const record of [await second.read(0), last]) {
-      assert.deepEqual(
-        [record?.topic, record?.partition, record?.text(), record?.json()],
-        ["visits", 1, "[1]", [1]],
-      );
-      assert.deepEqual(Object.keys(record ?? {}), [
-        "offset",
-        "timestampMs",
-        "key",
-        "value",
-        "headers",
-      ]);
-      assert.deepEqual(
-        record?.headers.map(({ key, value }) => [key, value?.length]),
-        [
-          ["kind", 1],
-          ["none", undefined],
-        ],
-      );
-    }
-    for (let round = 0; round < 2; round++)
-      await log.topic("visits").append([{ value: "x", kye: "k" } as never]);
+  test("a thousand topics need a few lookups, also one after another", async (t) => {
+    const calls = t.mock.method(Connection.prototype, "unary");
+    const seen = await warningsOf(async (client) => {
+      const signal = AbortSignal.abort();
+      for (let at = 0; at < 1_000; at++) {
+        await assert.rejects(client.topic(`burst-${at}`).offsets({ signal }));
+        await nextTurn();
+      }
+    });
+    assert.deepEqual(seen.map((text) => text.split('"')[1]).sort(), ["burst-77", "burst-999"]);
+    const lookups = calls.mock.calls.filter(({ arguments: [name] }) => name === "ListTopics");
+    assert.ok(lookups.length < 2 * limits.unnamedLookupsBurstMax, `${lookups.length} lookups`);
   });
-  const expected = [
-    /"retentionMS".*"retentionMs"\?/,
-    /"visits" has 2 partitions/,
-    /"kye".*"key"\?/,
-  ];
-  assert.equal(seen.length, expected.length, seen.join("\n"));
-  for (const [at, words] of expected.entries()) assert.match(seen[at] ?? "", words);
+
+  test("ignored fields and options are named once, with the nearest right one", async () => {
+    const seen = await warningsOf(async (client) => {
+      await using producer = client.producer({ lingerms: 1 } as object);
+      for (let round = 0; round < 2; round++) {
+        await assert.rejects(client.produce({ vaule: "x" } as never), { code: "INVALID_ARGUMENT" });
+        await client.produce({ value: "x", timestamp: 5 } as never);
+        await producer.send(
+          { value: "x", partition: 1, other: undefined } as never,
+          { topik: "a" } as object,
+        );
+      }
+      // The fields of a record that was read are no mistake.
+      await producer.send(await client.read(0));
+    });
+    const expected = [
+      /"lingerms".*"lingerMs"\?/,
+      /"vaule".*"value"\?/,
+      /"timestamp".*"timestampMs"\?/,
+      /"topik".*"topic"\?/,
+      /"partition".*client\.topic/,
+    ];
+    assert.equal(seen.length, expected.length, seen.join("\n"));
+    for (const [at, words] of expected.entries()) assert.match(seen[at] ?? "", words);
+  });
+
+  test("openLog takes headers as an object, reads text and JSON, and warns alike", async (t) => {
+    const seen = await warningsOf(async () => {
+      await using log = await openLog(makeFolder(t), { fsync: false, retentionMS: 1 } as object);
+      await log.createTopic("split-visits", { partitions: 2 });
+      const second = log.topic("split-visits", { partition: 1 });
+      const headers = { kind: "a", none: null, absent: undefined };
+      await second.append(Array.from({ length: 10_001 }, () => ({ value: "[1]", headers })));
+      let last;
+      for await (const record of second.records()) last = record;
+      for (const record of [await second.read(0), last]) {
+        assert.deepEqual(
+          [record?.topic, record?.partition, record?.text(), record?.json()],
+          ["split-visits", 1, "[1]", [1]],
+        );
+        assert.deepEqual(Object.keys(record ?? {}), [
+          "offset",
+          "timestampMs",
+          "key",
+          "value",
+          "headers",
+        ]);
+        assert.deepEqual(
+          record?.headers.map(({ key, value }) => [key, value?.length]),
+          [
+            ["kind", 1],
+            ["none", undefined],
+          ],
+        );
+      }
+      for (let round = 0; round < 2; round++)
+        await log.topic("split-visits").append([{ value: "x", kye: "k" } as never]);
+    });
+    const expected = [
+      /"retentionMS".*"retentionMs"\?/,
+      /"split-visits" has 2 partitions/,
+      /"kye".*"key"\?/,
+    ];
+    assert.equal(seen.length, expected.length, seen.join("\n"));
+    for (const [at, words] of expected.entries()) assert.match(seen[at] ?? "", words);
+  });
 });

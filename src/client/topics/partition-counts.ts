@@ -7,11 +7,17 @@ import {
 } from "../../api/index.ts";
 import { DEFAULT_TOPIC, ProglogError, type TopicInfo } from "../../base/index.ts";
 import { checkSignal, unlessAborted } from "../abort.ts";
-import type { Calls } from "../calls.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import type { OffsetsOptions } from "../options.ts";
+
+/** The part of a client's `Calls` that is needed here. */
+interface Calls {
+  readonly connection: Connection;
+  readonly timeoutMs: number;
+  reading<T>(signal: AbortSignal | undefined, call: (timeoutMs: number) => Promise<T>): Promise<T>;
+}
 
 interface Known {
   readonly count: number;

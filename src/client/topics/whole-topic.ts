@@ -14,8 +14,8 @@ import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import type {
   OffsetsOptions,
-  ProduceAnswer,
   ProduceOptions,
+  TopicProduceAnswer,
   TopicRecordsOptions,
 } from "../options.ts";
 import type { TopicAck } from "../produce/pending-batch.ts";
@@ -24,10 +24,6 @@ import { OFFSETS_OPTIONS, Topic } from "../topic.ts";
 import { type Codec, json, type JsonValue } from "../typed/codec.ts";
 import { TypedTopic } from "../typed/typed-topic.ts";
 import { warnOfUnknown } from "../warnings.ts";
-
-export interface TopicProduceAnswer extends ProduceAnswer {
-  readonly partition: number;
-}
 
 export interface PartitionOffsets extends Offsets {
   readonly partition: number;

@@ -1,10 +1,9 @@
-import { closable, type ClosableStream } from "../../base/index.ts";
+import { closable, type ClosableStream, type ProducerRecord } from "../../base/index.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { TopicStream } from "../consume/topic-stream.ts";
-import type { TopicRecordsOptions } from "../options.ts";
+import type { TopicProduceAnswer, TopicRecordsOptions } from "../options.ts";
 import type { TopicAck } from "../produce/pending-batch.ts";
-import type { ProducerOptions } from "../produce/producer.ts";
-import type { TopicProduceAnswer, WholeTopic } from "../topics/whole-topic.ts";
+import type { Producer, ProducerOptions } from "../produce/producer.ts";
 import type { Codec } from "./codec.ts";
 import {
   decoded,
@@ -17,15 +16,22 @@ import {
   type ValuesOptions,
 } from "./typed-log.ts";
 
+/** The `WholeTopic` below a typed one. */
+interface BytesTopic {
+  produce(record: ProducerRecord, options: CallOptions): Promise<TopicProduceAnswer>;
+  producer(options: ProducerOptions): Producer<TopicAck>;
+  records(options: TopicRecordsOptions): TopicStream;
+}
+
 export type TypedTopicStream<T> = ClosableStream<T> & Pick<TopicStream, "position">;
 
 /** A whole topic with values of one type. Its methods are those of `TypedLog`. */
 export class TypedTopic<Input, Output = Input> {
-  readonly #topic: WholeTopic;
+  readonly #topic: BytesTopic;
   readonly #codec: Codec<Input, Output>;
 
   /** @private Made by `WholeTopic.typed`. */
-  constructor(topic: WholeTopic, codec: Codec<Input, Output>) {
+  constructor(topic: BytesTopic, codec: Codec<Input, Output>) {
     this.#topic = topic;
     this.#codec = codec;
   }
