@@ -1,6 +1,7 @@
 /** The client with all partitions of a topic, against a real server. */
 import assert from "node:assert/strict";
 import { after, before, describe, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { BATCH_CODEC, batchCodec, partitionOfKey } from "../../src/base/index.ts";
 import { ClusterClient } from "../../src/client/index.ts";
 import type { Client, ReadRecord, WholeTopic } from "../../src/client/index.ts";
@@ -43,7 +44,8 @@ describe("the client with a server", () => {
     // These are accepted before the producer knows the partitions.
     const early = KEYS.map((key) => producer.trySend({ key, value: "2", headers: { h: key } }));
     await producer.flush();
-    assert.equal((await all(topic.records())).length, 2 * KEYS.length);
+    const acks = Promise.all(early.map(async (sent) => sent?.ack));
+    assert.notEqual(await Promise.race([acks, nextTurn("pending")]), "pending");
     for (const key of KEYS) await producer.send({ key, value: "3" }, { topic: "keys" });
     await producer.flush();
     const records = KEYS.map((key) => ({ key, value: "4" }));

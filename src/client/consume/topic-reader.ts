@@ -93,10 +93,14 @@ export class TopicReader {
     try {
       await this.#begin();
       if (limit === 0) return;
-      if (follow)
-        unwatch = this.#calls.counts.watch(this.#topic, (count) =>
-          this.#push(() => this.#reported(count)),
-        );
+      if (follow) {
+        unwatch = this.#calls.counts.watch(this.#topic, (count) => {
+          this.#push(() => {
+            this.#reported(count);
+            return undefined;
+          });
+        });
+      }
       for (this.#startCalls(); follow || this.#turns.size > 0; this.#startCalls()) {
         if (this.#steps.length === 0) await new Promise<void>((resolve) => (this.#wake = resolve));
         const message = this.#steps.shift()?.();
@@ -154,12 +158,12 @@ export class TopicReader {
     return Promise.all(opened);
   }
 
-  #add(partitions: readonly Partition[]): undefined {
+  #add(partitions: readonly Partition[]): void {
     this.#partitions.push(...partitions);
     for (const partition of partitions) this.#offer(partition);
   }
 
-  #reported(count: number): undefined {
+  #reported(count: number): void {
     this.#count = Math.max(this.#count, count);
   }
 
