@@ -40,9 +40,9 @@ async function bench(options: BenchOptions, signal: AbortSignal): Promise<number
     if (options.jsonFile !== undefined) {
       writeFileSync(options.jsonFile, `${JSON.stringify({ environment, rows }, null, 2)}\n`);
     }
-    if (options.proofFile !== undefined) {
+    if (options.proof) {
       const isWhole = options.rows.length === Object.keys(ROWS).length;
-      await writeProof(options.proofFile, { environment, rows, isWhole });
+      await writeProof(root, { environment, rows, isWhole });
     }
     return rows.some(({ failed }) => failed !== undefined) ? 1 : 0;
   } finally {

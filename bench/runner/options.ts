@@ -6,8 +6,8 @@ import type { RowOptions } from "../support/row.ts";
 export interface BenchOptions extends RowOptions {
   readonly rows: readonly RowName[];
   readonly jsonFile: string | undefined;
-  /** A Markdown page with the table of figures; the measured rows are replaced there. */
-  readonly proofFile: string | undefined;
+  /** Replace the measured rows in the pages with figures. */
+  readonly proof: boolean;
 }
 
 export const USAGE: string = `Measures proglog against the limits of this machine, and prints one table.
@@ -19,7 +19,7 @@ export const USAGE: string = `Measures proglog against the limits of this machin
   --full            also what takes 10 GB of disk
   --check           compare every record with what was sent
   --json FILE       the table as JSON, too
-  --proof FILE      update these rows in the table of a Markdown page (docs/performance.md)
+  --proof           update these rows in docs/performance.md and bench/README.md
   --profile DIR     CPU profiles of every process that is measured
   --help
 
@@ -41,7 +41,7 @@ export function parseOptions(args: readonly string[]): BenchOptions | undefined 
     full: values.full ?? false,
     check: values.check ?? false,
     jsonFile: values.json,
-    proofFile: values.proof,
+    proof: values.proof ?? false,
     profileDirectory: values.profile,
   };
 }
@@ -56,7 +56,7 @@ function parsed(args: readonly string[]) {
         full: { type: "boolean" },
         check: { type: "boolean" },
         json: { type: "string" },
-        proof: { type: "string" },
+        proof: { type: "boolean" },
         profile: { type: "string" },
         help: { type: "boolean", short: "h" },
       },

@@ -1,8 +1,10 @@
+import { join } from "node:path";
 import { readSection, writeSection } from "../../test/support/marked-section.ts";
 import type { RowResult } from "../support/result.ts";
 import { environmentLine } from "./environment.ts";
 import type { Environment } from "./environment.ts";
 import { cellsOf, noteLines } from "./table.ts";
+import { USER_ROWS } from "./user-rows.ts";
 
 /** A row of the page, with the method by which it was measured. */
 interface PageRow {
@@ -11,41 +13,76 @@ interface PageRow {
 }
 
 const COLUMNS = ["row", "value", "limit", "ratio", "goal", "ok"] as const;
+const USER_COLUMNS = ["what", "proglog", "compared with", "its figure", "ratio"] as const;
+const IN_THE_MANUAL = ["[in the manual](../docs/performance.md#figures)", "", ""] as const;
+
+interface Measured {
+  readonly environment: Environment;
+  readonly rows: readonly RowResult[];
+  readonly isWhole: boolean;
+}
 
 /**
- * Writes the table of figures between two marks of a Markdown page (`docs/performance.md`). After a run of
- * some rows only, the page keeps its figures for the others.
+ * Writes the figures of `USER_ROWS` into `docs/performance.md`. All other figures, and the goal and the method
+ * of every row, go into `bench/README.md`. After a run of some rows only, the pages keep the others.
  */
-export async function writeProof(
+export async function writeProof(root: string, measured: Measured): Promise<void> {
+  await writeUserPage(join(root, "docs", "performance.md"), measured);
+  await writeBenchPage(join(root, "bench", "README.md"), measured);
+}
+
+async function writeUserPage(
   file: string,
-  measured: {
-    readonly environment: Environment;
-    readonly rows: readonly RowResult[];
-    readonly isWhole: boolean;
-  },
+  { environment, rows, isWhole }: Measured,
 ): Promise<void> {
-  const { environment, rows, isWhole } = measured;
+  const before = isWhole ? [] : readSection(file, "bench").map(cellsOfLine);
+  const table = USER_ROWS.flatMap(({ row, what, against }) => {
+    const result = rows.find((result) => result.row === row);
+    if (result === undefined) return before.filter((old) => old[0] === what && old[2] === against);
+    const [value = "", limit = "", ratio = ""] = cellsOf(result);
+    return [against === "" ? [what, value, "", "", ""] : [what, value, against, limit, ratio]];
+  });
+  await writeSection(file, "bench", tableLines(environment, USER_COLUMNS, table));
+}
+
+async function writeBenchPage(
+  file: string,
+  { environment, rows, isWhole }: Measured,
+): Promise<void> {
   const page = isWhole ? new Map<string, PageRow>() : readRows(readSection(file, "bench"));
   for (const result of rows) {
     const cells = [result.row, ...cellsOf(result)];
+    const isForUsers = USER_ROWS.some(({ row }) => row === result.row);
+    if (isForUsers) cells.splice(1, IN_THE_MANUAL.length, ...IN_THE_MANUAL);
     page.set(result.row, { cells, method: noteLines([result])[0] });
   }
-  await writeSection(file, "bench", sectionLines(environment, [...page.values()]));
-}
-
-function sectionLines(environment: Environment, rows: readonly PageRow[]): string[] {
-  const methods = rows.flatMap(({ method }) => (method === undefined ? [] : [method]));
-  return [
-    `Last run on: ${environmentLine(environment)}.`,
-    "",
-    lineOf(COLUMNS),
-    lineOf(COLUMNS.map(() => "---")),
-    ...rows.map(({ cells }) => lineOf(cells)),
+  const table = [...page.values()].map(({ cells }) => cells);
+  const methods = [...page.values()].flatMap(({ method }) =>
+    method === undefined ? [] : [method],
+  );
+  await writeSection(file, "bench", [
+    ...tableLines(environment, COLUMNS, table),
     "",
     "How each row is measured:",
     "",
     ...methods.map((line) => `- ${line.trim().split("\n", 1)[0] ?? ""}`),
-  ];
+  ]);
+}
+
+function tableLines(
+  environment: Environment,
+  columns: readonly string[],
+  rows: readonly (readonly string[])[],
+): string[] {
+  const table = [columns, columns.map(() => "---"), ...rows];
+  return [`Last run on: ${environmentLine(environment)}.`, "", ...table.map(lineOf)];
+}
+
+function cellsOfLine(line: string): string[] {
+  return line
+    .split("|")
+    .slice(1, -1)
+    .map((cell) => cell.trim());
 }
 
 function lineOf(cells: readonly string[]): string {
@@ -55,10 +92,7 @@ function lineOf(cells: readonly string[]): string {
 function readRows(lines: readonly string[]): Map<string, PageRow> {
   const rows = new Map<string, PageRow>();
   for (const line of lines) {
-    const cells = line
-      .split("|")
-      .slice(1, -1)
-      .map((cell) => cell.trim());
+    const cells = cellsOfLine(line);
     const [row = ""] = cells;
     const isHead = row === COLUMNS[0] || /^-+$/.test(row);
     if (cells.length === COLUMNS.length && !isHead) rows.set(row, { cells, method: undefined });

@@ -1,0 +1,107 @@
+/** A row that `docs/performance.md` shows to users. */
+export interface UserRow {
+  /** Its name in the table of a run. */
+  readonly row: string;
+  readonly what: string;
+  /** What the limit of the row is; empty if it has none. */
+  readonly against: string;
+}
+
+export const USER_ROWS: readonly UserRow[] = [
+  {
+    row: "start until the first record of Kafka's client, against Kafka",
+    what: "start of a server until the first record",
+    against: "Kafka",
+  },
+  {
+    row: "startTestServer() until the first record of kafkajs",
+    what: "the same by `startTestServer()`, after 0.8 s for Node and imports",
+    against: "",
+  },
+  { row: "memory at rest, against Kafka", what: "memory at rest", against: "Kafka" },
+  {
+    row: "Kafka's client, produce, 100 B, against Kafka with an fsync per append",
+    what: "Kafka's Java client appends",
+    against: "Kafka with an fsync per append",
+  },
+  {
+    row: "Kafka's client, produce, 100 B, against Kafka without fsync",
+    what: "Kafka's Java client appends",
+    against: "Kafka without fsync, its default",
+  },
+  {
+    row: "Kafka's client, consume, 100 B, against Kafka",
+    what: "Kafka's Java client reads",
+    against: "Kafka",
+  },
+  {
+    row: "produce, durable, 100 B, against Redis Streams",
+    what: "`client.producer()`",
+    against: "Redis Streams",
+  },
+  {
+    row: "produce, durable, 100 B, against NATS JetStream",
+    what: "`client.producer()`",
+    against: "NATS JetStream",
+  },
+  {
+    row: "client.producer() to 1000 topics",
+    what: "`client.producer()` to 1,000 topics in turn",
+    against: "one topic",
+  },
+  {
+    row: "client.produce(), 64 loops, against Redis XADD",
+    what: "`client.produce()` from 64 loops",
+    against: "Redis `XADD`",
+  },
+  {
+    row: "client.produce(), 1 loop, p50",
+    what: "one `client.produce()` at a time, p50",
+    against: "an fsync and a gRPC round trip",
+  },
+  {
+    row: "POST /v1/records, 64 connections",
+    what: "`POST /v1/records`, 64 connections",
+    against: "`node:http` that stores nothing",
+  },
+  {
+    row: "consume, 100 B, against Redis Streams",
+    what: "`client.records()`",
+    against: "Redis Streams",
+  },
+  {
+    row: "consume, 100 B, against NATS JetStream",
+    what: "`client.records()`",
+    against: "NATS JetStream",
+  },
+  {
+    row: "tail latency produce to consumer, p99",
+    what: "from append to consumer at 1,000 records/s, p99",
+    against: "a call with an fsync",
+  },
+  {
+    row: "3 replicas, ProduceBatches, durable on a majority",
+    what: "three servers, `client.producer()`",
+    against: "one server",
+  },
+  {
+    row: "3 replicas, client.produce(), 1 loop, p50",
+    what: "three servers, one `client.produce()` at a time, p50",
+    against: "one server",
+  },
+  {
+    row: "embedded append, 100 B x 500, fsync per batch",
+    what: "`openLog`, batches of 500",
+    against: "plain writes with an fsync",
+  },
+  {
+    row: "open 10 GB after kill -9",
+    what: "open 10 GB after `kill -9`, from the page cache",
+    against: "",
+  },
+  {
+    row: "100 records of a topic in 10 GB, from the disk",
+    what: "read 100 records of a topic, scattered over 10 GB",
+    against: "100 random reads of the disk",
+  },
+];
