@@ -1,30 +1,30 @@
 /** Runs the marked blocks of the documentation. Each document has a new server, and its blocks run in their order. */
 import assert from "node:assert/strict";
-import { spawn } from "node:child_process";
-import { once } from "node:events";
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 
-import {
-  cleanEnvironment,
-  freePorts,
-  makeFolder,
-  runProgram,
-  startProgram,
-  type Program,
-} from "../support/program.ts";
+import { freePorts, makeFolder, runProgram, startProgram } from "../support/program.ts";
 import { root } from "../support/root.ts";
 import { needsCurl } from "../support/sessions.ts";
-import { differs, findSnippets, findShellComments, type Snippet } from "./snippets.ts";
+import { runExamples, saveExamples } from "./examples.ts";
+import { differs, findFiles, findSnippets, findShellComments } from "./snippets.ts";
 
 const DOCUMENTS = [
   "README.md",
+  "docs/tutorial.md",
   "docs/client.md",
   "docs/api.md",
-  "docs/kafka.md",
+
   "docs/command-line.md",
 ];
+
+/** Runs the script of the tutorial's web page until it shows a line. */
+const SHOW_PAGE = `
+const append = (text) => process.stdout.write(text, () => process.exit());
+globalThis.document = { querySelector: () => ({ append }) };
+import("./page.mjs");
+`;
 
 const TSCONFIG = {
   compilerOptions: {
@@ -38,9 +38,13 @@ const TSCONFIG = {
   },
 };
 
-/** A folder in which `proglog` is installed and `./proglog` is the command line. */
+/** A folder in which `proglog` is installed and `./proglog` and `npx proglog` are the command line. */
 function prepare(folder: string): void {
-  mkdirSync(join(folder, "node_modules"));
+  mkdirSync(join(folder, "node_modules", ".bin"), { recursive: true });
+  symlinkSync(
+    join(root, "dist", "cli", "main.js"),
+    join(folder, "node_modules", ".bin", "proglog"),
+  );
   symlinkSync(root, join(folder, "node_modules", "proglog"));
   for (const name of ["tsx", "typescript", "@types", "@grpc", "zod", "kafkajs"]) {
     symlinkSync(join(root, "node_modules", name), join(folder, "node_modules", name));
@@ -50,67 +54,25 @@ function prepare(folder: string): void {
   writeFileSync(join(folder, "tsconfig.json"), JSON.stringify(TSCONFIG));
 }
 
-function fileOf(snippet: Snippet): string {
-  return `line-${snippet.line}.ts`;
-}
-
-async function run(snippet: Snippet, folder: string, server: Program): Promise<string> {
-  const options = { cwd: folder, env: { PROGLOG_ADDRESS: server.grpc } };
-  if (snippet.isInterrupted) return interrupt(snippet, options);
-  if (snippet.language === "ts") {
-    return runProgram(process.execPath, ["--import", "tsx", fileOf(snippet)], options);
-  }
-  assert.equal(snippet.language, "sh");
-  return runProgram("sh", ["-euc", addressed(snippet.text, server)], options);
-}
-
-/** Sends SIGINT after the first output. The program must end with exit code 0 and an empty standard error. */
-async function interrupt(
-  snippet: Snippet,
-  { cwd, env }: { readonly cwd: string; readonly env: Record<string, string> },
-): Promise<string> {
-  const child = spawn(process.execPath, ["--import", "tsx", fileOf(snippet)], {
-    cwd,
-    env: cleanEnvironment(env),
-    timeout: 60_000,
-    killSignal: "SIGKILL",
-  });
-  let [stdout, stderr] = ["", ""];
-  child.stderr.setEncoding("utf8").on("data", (text: string) => (stderr += text));
-  child.stdout.setEncoding("utf8").on("data", (text: string) => (stdout += text));
-  child.stdout.once("data", () => child.kill("SIGINT"));
-  const how = await once(child, "close");
-  assert.deepEqual({ how, stderr }, { how: [0, null], stderr: "" });
-  return stdout;
-}
-
-/** Replaces the default addresses in an example by those of the test's server. */
-function addressed(text: string, server: Program): string {
-  return text
-    .replaceAll(/(localhost|127\.0\.0\.1):8080/g, server.http ?? "no HTTP")
-    .replaceAll(/(localhost|127\.0\.0\.1):8400/g, server.grpc);
-}
-
 for (const document of DOCUMENTS) {
-  const snippets = findSnippets(readFileSync(join(root, document), "utf8"));
-
   test(`${document}: the examples work`, needsCurl, async (t) => {
-    assert.ok(snippets.length > 0, "the page has blocks to run");
+    const page = readFileSync(join(root, document), "utf8");
     const folder = makeFolder(t);
     prepare(folder);
-    const env = freePorts(join(folder, "data"));
+    const env = { ...freePorts(join(folder, "data")), PROGLOG_KAFKA_GROUP_DELAY: "0" };
     const server = await startProgram(t, join(root, "proglog"), ["agent"], { env });
-    for (const snippet of snippets.filter(({ language }) => language === "ts")) {
-      writeFileSync(join(folder, fileOf(snippet)), addressed(snippet.text, server));
-    }
-    await t.test("the types are correct", () => {
-      if (!snippets.some(({ language }) => language === "ts")) return;
-      runProgram(process.execPath, ["node_modules/typescript/bin/tsc", "-p", "."], { cwd: folder });
-    });
-    for (const snippet of snippets) {
-      await t.test(`line ${snippet.line}`, async () => {
-        assert.equal(differs(snippet, await run(snippet, folder, server)), undefined);
+    saveExamples(page, folder, server);
+    if (findSnippets(page).some(({ language }) => language === "ts")) {
+      await t.test("the types are correct", () => {
+        runProgram(process.execPath, ["node_modules/typescript/bin/tsc", "-p", "."], {
+          cwd: folder,
+        });
       });
+    }
+    await runExamples(t, page, folder, server);
+    if (findFiles(page).has("page.mjs")) {
+      const shown = runProgram(process.execPath, ["--eval", SHOW_PAGE], { cwd: folder });
+      assert.match(shown, /^\w+ owes \d+ cents\n/);
     }
     assert.equal(await server.end("SIGTERM"), 0, server.stderr());
   });

@@ -5,7 +5,7 @@ export interface Snippet {
   readonly text: string;
   /** The expected lines, in which `…` stands for any text; undefined: any output is correct. */
   readonly printed: readonly string[] | undefined;
-  /** The program runs until Ctrl-C. */
+  /** The program runs until Ctrl-C, and can print its lines in any order. */
   readonly isInterrupted: boolean;
 }
 
@@ -33,6 +33,14 @@ export function findSnippets(markdown: string): Snippet[] {
   );
 }
 
+/** The blocks below `<!-- file: PATH PATH -->`, by path. */
+export function findFiles(markdown: string): Map<string, string> {
+  const blocks = [...markdown.matchAll(/<!-- file: (.+) -->\n\n```\w+\n([^]*?\n)```\n/g)];
+  return new Map(
+    blocks.flatMap(([, paths = "", text = ""]) => paths.split(" ").map((path) => [path, text])),
+  );
+}
+
 /**
  * Finds lines with a comment in shell blocks. An interactive zsh does not support comments by default: the words after a
  * pasted `#` become arguments, and those after `>` files.
@@ -46,11 +54,12 @@ export function findShellComments(markdown: string): string[] {
 
 /** Compares an output with the expected one. Returns undefined if they match, otherwise both. */
 export function differs(
-  { printed: expected }: Snippet,
+  { printed: lines, isInterrupted }: Snippet,
   output: string,
 ): { expected: readonly string[]; printed: string[] } | undefined {
-  if (expected === undefined) return undefined;
-  const printed = output.trimEnd().split("\n");
+  if (lines === undefined) return undefined;
+  const [expected, printed] = [[...lines], output.trimEnd().split("\n")];
+  if (isInterrupted) for (const list of [expected, printed]) list.sort();
   const same =
     printed.length === expected.length &&
     expected.every((line, at) => patternOf(line).test(printed[at] ?? ""));

@@ -38,10 +38,14 @@ export function makeFolder(t: TestContext): string {
   return folder;
 }
 
-/** This process's environment without variables of proglog and npm. */
+/**
+ * This process's environment without variables of proglog and npm, and without the one that makes
+ * `node:test` report to a parent.
+ */
 export function cleanEnvironment(more: Readonly<Record<string, string>> = {}): NodeJS.ProcessEnv {
   const kept = Object.entries(process.env).filter(
-    ([name]) => !/^(PROGLOG_(?!DEBUG_TELEMETRY)|npm_lifecycle_|npm_package_)/.test(name),
+    ([name]) =>
+      !/^(PROGLOG_(?!DEBUG_TELEMETRY)|npm_lifecycle_|npm_package_|NODE_TEST_CONTEXT$)/.test(name),
   );
   return { ...Object.fromEntries(kept), ...more };
 }

@@ -9,6 +9,7 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 
+import { findFiles } from "../../repository/snippets.ts";
 import { pack } from "../../support/package.ts";
 import { cleanEnvironment, makeFolder, runProgram } from "../../support/program.ts";
 import { root } from "../../support/root.ts";
@@ -18,15 +19,6 @@ const RUN_MS_MAX = 240_000;
 const JEST = ["../node_modules/jest/bin/jest.js", "--detectOpenHandles", "--no-cache"];
 const VITEST = ["../node_modules/vitest/vitest.mjs", "run"];
 const MOCHA = ["../node_modules/mocha/bin/mocha.js", "--timeout", "60000"];
-
-/** The blocks below `<!-- file: PATH PATH -->`, by path. */
-function recipes(): Map<string, string> {
-  const page = readFileSync(join(root, "docs", "kafka.md"), "utf8");
-  const blocks = [...page.matchAll(/<!-- file: (.+) -->\n\n```\w+\n([^]*?\n)```\n/g)];
-  return new Map(
-    blocks.flatMap(([, paths = "", text = ""]) => paths.split(" ").map((path) => [path, text])),
-  );
-}
 
 function write(file: string, text: string): void {
   mkdirSync(dirname(file), { recursive: true });
@@ -38,7 +30,8 @@ test("the packed file works in test runners", async (t) => {
   cpSync(join(import.meta.dirname, "runners"), folder, { recursive: true });
   const install = ["install", "--ignore-scripts", "--no-audit", "--no-fund", pack(folder)];
   runProgram("npm", install, { cwd: folder });
-  for (const [path, text] of recipes()) write(join(folder, path), text);
+  const page = readFileSync(join(root, "docs", "kafka.md"), "utf8");
+  for (const [path, text] of findFiles(page)) write(join(folder, path), text);
   for (const project of ["jest", "jest-global"]) write(join(folder, project, "package.json"), "{}");
 
   async function passes(
@@ -48,8 +41,7 @@ test("the packed file works in test runners", async (t) => {
     when = "",
   ): Promise<void> {
     const env = cleanEnvironment({ NO_COLOR: "1", WHEN: when });
-    // Otherwise `node:test` reports to the runner of this file.
-    delete env["NODE_TEST_CONTEXT"];
+
     const options = { cwd: join(folder, project), env, timeout: RUN_MS_MAX };
     const { stdout, stderr } = await promisify(execFile)(process.execPath, args, options).catch(
       (error: unknown) => assert.fail(`${String(error)}\n${(error as { stdout: string }).stdout}`),
