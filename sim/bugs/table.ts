@@ -10,5 +10,5 @@ export function bugTable(bugs: readonly Bug[]): string {
 
 function finderText(finder: Finder): string {
   if (finder.by === "scenario") return `scenario \`${finder.name}\``;
-  return `${finder.subject}, seed ${finder.seed}, ${finder.replicas} replicas`;
+  return finder.subject;
 }

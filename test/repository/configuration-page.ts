@@ -183,7 +183,9 @@ async function commandTable(): Promise<string> {
       const isSetting = /^(?:agent|dev)$/.test(path) && settings.has(long ?? "");
       return !isSetting && !inOtherTables.has(`${flags} ${description}`) && flags !== "--json";
     });
-    for (const option of own) rows.push([code(`${path}${words.join("")}`), ...optionRow(option)]);
+    for (const [at, option] of own.entries()) {
+      rows.push([at === 0 ? code(`${path}${words.join("")}`) : "", ...optionRow(option)]);
+    }
     for (const one of command.commands) add(one, `${path} ${one.name()}`);
   };
   for (const [name, { load }] of Object.entries(COMMANDS)) {

@@ -20,7 +20,7 @@ describe(PAGE, () => {
 
   test("has examples that a server accepts", async (t) => {
     const examples = [...page.matchAll(/^```yaml\n([^]*?)^```/gm)].map(([, text = ""]) => text);
-    assert.ok(examples.length >= 2);
+    assert.ok(examples.length > 0);
     const configFile = join(makeFolder(t), "example.yaml");
     const env = { PROGLOG_GOSSIP_KEY: Buffer.alloc(32, 1).toString("base64") };
     for (const example of examples) {

@@ -4,16 +4,38 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { describe, test } from "node:test";
 
+import { USER_ROWS } from "../../bench/runner/user-rows.ts";
 import { root } from "../support/root.ts";
 import { LAYERS } from "./layer-rules.ts";
 import { findShellComments } from "./snippets.ts";
 
 function findDocuments(): string[] {
-  const top = readdirSync(root).filter((name) => name.endsWith(".md"));
-  const docs = readdirSync(join(root, "docs"), { recursive: true, encoding: "utf8" })
+  const inFolders = ["docs", "deploy"].flatMap((folder) =>
+    readdirSync(join(root, folder), { recursive: true, encoding: "utf8" }).map((name) =>
+      join(folder, name),
+    ),
+  );
+  return [...readdirSync(root), ...inFolders, join("bench", "README.md")]
     .filter((name) => name.endsWith(".md"))
-    .map((name) => join("docs", name));
-  return [...top, ...docs].sort();
+    .sort();
+}
+
+/** The anchors that GitHub gives to the headings of a page. */
+function findAnchors(markdown: string): string[] {
+  const headings = markdown.replaceAll(/^```[^]*?^```/gm, "").matchAll(/^#+ (.*)$/gm);
+  return [...headings].map(([, text = ""]) =>
+    text
+      .toLowerCase()
+      .replaceAll(/[^\w -]/g, "")
+      .replaceAll(" ", "-"),
+  );
+}
+
+function leadsSomewhere(page: string, link: string): boolean {
+  const [path = "", anchor] = link.split("#");
+  const file = path === "" ? join(root, page) : join(root, dirname(page), path);
+  if (!existsSync(file)) return false;
+  return anchor === undefined || findAnchors(readFileSync(file, "utf8")).includes(anchor);
 }
 
 /** Targets of links and of images, without those of code blocks. */
@@ -26,18 +48,13 @@ describe("documents", () => {
   for (const name of findDocuments()) {
     test(`${name}: links lead somewhere`, () => {
       const links = findLinks(readFileSync(join(root, name), "utf8"));
-      const broken = links
-        .filter((link) => !/^(https?:|#)/.test(link))
-        .filter((link) => !existsSync(join(root, dirname(name), link.replace(/#.*$/, ""))));
+      const broken = links.filter((link) => !/^https?:/.test(link) && !leadsSomewhere(name, link));
       assert.deepEqual(broken, []);
     });
   }
 
   test("commands can be pasted: shell blocks have no comments", () => {
-    const deploy = readdirSync(join(root, "deploy"), { recursive: true, encoding: "utf8" })
-      .filter((name) => name.endsWith(".md"))
-      .map((name) => join("deploy", name));
-    const found = [...findDocuments(), ...deploy].flatMap((name) =>
+    const found = findDocuments().flatMap((name) =>
       findShellComments(readFileSync(join(root, name), "utf8")).map((line) => `${name}: ${line}`),
     );
     assert.deepEqual(found, []);
@@ -55,6 +72,16 @@ describe("documents", () => {
     ] as const) {
       const named = [...read(name).matchAll(pattern)].map((match) => match[1]);
       assert.deepEqual([...new Set(named)], [version], name);
+    }
+  });
+
+  test("each row for users is one that the benchmark has, and is in the manual", () => {
+    const rowsOf = (name: string): string =>
+      readFileSync(join(root, name), "utf8").replaceAll(/ +/g, " ");
+    const [bench, manual] = [rowsOf("bench/README.md"), rowsOf("docs/performance.md")];
+    for (const { row, what } of USER_ROWS) {
+      assert.ok(bench.includes(`| ${row} | [in the manual]`), row);
+      assert.ok(manual.includes(`| ${what} |`), what);
     }
   });
 
