@@ -111,10 +111,11 @@ async function mirrorPartition(
     { source, target, shift, shiftFlag: String },
     options.name ?? producerNameOf({ topic, partition }),
   );
-  await using _lag = new Lag(terminal.progress(), async () => {
+  await using lag = new Lag(terminal.progress(), async () => {
     const { next } = await source.offsets({ signal });
     return `at offset ${copy.next}, ${Math.max(0, next - copy.next)} behind`;
   });
+  lag.start();
   const onStart = (from: number): void => {
     if (!json) terminal.say(`mirroring from offset ${from}`);
   };
@@ -130,10 +131,11 @@ async function mirrorTopic(
 ): Promise<readonly PartitionMirror[]> {
   const options = { original, mirrored, topic, shifts, producerName, follow: !untilEnd };
   const copy = new TopicMirror(context, options);
-  await using _lag = new Lag(
+  await using lag = new Lag(
     context.terminal.progress(),
     async () => `${counted(await copy.behind(), "record")} behind`,
   );
+  lag.start();
   await copy.run();
   return copy.partitions;
 }

@@ -7,13 +7,16 @@ const LAG_INTERVAL_MS = 1_000;
 export class Lag implements AsyncDisposable {
   readonly #progress: Progress;
   readonly #describe: () => Promise<string>;
-  readonly #timer: NodeJS.Timeout | undefined;
+  #timer: NodeJS.Timeout | undefined;
   #reading: Promise<void> | undefined;
 
   constructor(progress: Progress, describe: () => Promise<string>) {
     this.#progress = progress;
     this.#describe = describe;
-    if (!progress.isShown) return;
+  }
+
+  start(): void {
+    if (!this.#progress.isShown) return;
     this.#timer = setInterval(() => {
       this.#reading ??= this.#read().finally(() => {
         this.#reading = undefined;
