@@ -3,7 +3,7 @@ import { openClusterLog } from "../../src/agent/cluster/forwarding.ts";
 import { AgentCommitLog } from "../../src/agent/commit-log.ts";
 import { openDataLog } from "../../src/agent/data-log.ts";
 import type { DataLog } from "../../src/agent/data-log.ts";
-import type { AgentPorts, MembersSeen } from "../../src/agent/ports.ts";
+import type { AgentPorts, MembersSeen } from "../../src/agent/dependencies.ts";
 import { ProglogError, silentObserver } from "../../src/base/index.ts";
 import type { Replica } from "../../src/replica/index.ts";
 import { Tails } from "../../src/service/tails/tails.ts";

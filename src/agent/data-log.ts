@@ -9,7 +9,7 @@ import { ProducerTable, Replica } from "../replica/index.ts";
 import type { ReplicaOptions } from "../replica/index.ts";
 import { defaultNodeName } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
-import type { AgentPorts } from "./ports.ts";
+import type { AgentPorts } from "./dependencies.ts";
 
 export type DataLogSettings = Pick<
   AgentConfig,

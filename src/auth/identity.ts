@@ -1,7 +1,7 @@
 import type { X509Certificate } from "node:crypto";
 import { chainOrigin } from "./identity-chain.ts";
 import type { SigningAuthorities } from "./identity-chain.ts";
-import { shown } from "./shown.ts";
+import { shown } from "./untrusted-text.ts";
 
 /** The identity that the other end of a connection has proved. */
 export type Identity =

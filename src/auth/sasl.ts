@@ -3,7 +3,7 @@ import { ProglogError, Semaphore } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
 import { keysOfSalted, readOpening, ScramExchange } from "./scram.ts";
-import { shown } from "./shown.ts";
+import { shown } from "./untrusted-text.ts";
 import { saltedPassword, SCRAM_HASHES } from "./users.ts";
 import type { ScramMechanism, User, Users } from "./users.ts";
 

@@ -5,7 +5,7 @@ import { isClientName } from "./identity.ts";
 import * as limits from "./limits.ts";
 import { keysOfSalted } from "./scram.ts";
 import type { ScramKeys } from "./scram.ts";
-import { shown } from "./shown.ts";
+import { shown } from "./untrusted-text.ts";
 
 /** The hash functions of the mechanisms, in Node's notation. */
 export const SCRAM_HASHES = { "SCRAM-SHA-256": "sha256", "SCRAM-SHA-512": "sha512" } as const;

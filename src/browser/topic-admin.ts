@@ -1,5 +1,11 @@
 /** Creates, changes, describes and deletes topics. */
-import { checkTopicName, ProglogError, type TopicInfo, unknownOptions } from "../base/index.ts";
+import {
+  checkTopicName,
+  ProglogError,
+  type TopicInfo,
+  topicSettingNotices,
+  unknownOptions,
+} from "../base/index.ts";
 import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
 import { asObject, type Json, unreadable } from "./record-json.ts";
 
@@ -38,6 +44,7 @@ export async function createTopic(
   const { partitions, retention, settings, ifMissing, signal } = options;
   const body = toJson({ partitions, retention, settings, if_missing: ifMissing });
   const { created } = await endpoint.post(pathOf("/v1/topics", name), body, signal);
+  warnOfSettings(endpoint, settings);
   return { created: created === true };
 }
 
@@ -50,6 +57,11 @@ export async function changeTopic(
   const { partitions, retention, settings, signal } = options;
   const body = toJson({ partitions, retention, settings });
   await endpoint.post(pathOf("/v1/topics/change", name), body, signal);
+  warnOfSettings(endpoint, settings);
+}
+
+function warnOfSettings(endpoint: Endpoint, settings: TopicInfo["settings"] = {}): void {
+  for (const notice of topicSettingNotices(settings)) endpoint.warnings.once(notice);
 }
 
 export async function deleteTopic(

@@ -12,10 +12,10 @@ import {
   withoutOffsets,
 } from "./admin-errors.ts";
 import type { GroupClient } from "./coordinator.ts";
-import { byText, Firsts } from "./firsts.ts";
 import * as limits from "./limits.ts";
 import { positionOf, ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
+import { byText, Firsts } from "./top-n.ts";
 
 type Asked<Name extends keyof GroupControl> = Parameters<GroupControl[Name]>[0];
 type Answered<Name extends keyof GroupControl> = Awaited<ReturnType<GroupControl[Name]>>;

@@ -2,10 +2,10 @@ import { textPrefix } from "../base/index.ts";
 import type { Labels, Observer } from "../base/index.ts";
 import type { GroupTable } from "../groups/index.ts";
 import type { Topics } from "../service/index.ts";
-import { byText, Firsts } from "./firsts.ts";
 import * as limits from "./limits.ts";
 import { ProgressReader } from "./progress.ts";
 import type { DecodeAssignment } from "./progress.ts";
+import { byText, Firsts } from "./top-n.ts";
 
 export interface GroupLagOptions {
   readonly topics: Topics;

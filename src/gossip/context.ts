@@ -1,12 +1,12 @@
 import type { Random } from "../base/index.ts";
 import { Awareness } from "./lifeguard.ts";
-import type { Codec } from "./options.ts";
 import { MemberList } from "./member.ts";
-import { type GossipOptions, VERSIONS } from "./options.ts";
-import { Outbox } from "./ready.ts";
-import type { Profile } from "./profile.ts";
-import { Schedule } from "./schedule.ts";
 import type { Address, Versions } from "./message.ts";
+import { type GossipOptions, VERSIONS } from "./options.ts";
+import type { Codec } from "./options.ts";
+import { Outbox } from "./ready.ts";
+import { Schedule } from "./schedule.ts";
+import type { Profile } from "./timing-profile.ts";
 
 /** Shared by the parts of the core: identity, time, randomness and output. */
 export class Context {

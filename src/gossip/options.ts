@@ -1,6 +1,6 @@
 import type { Random } from "../base/index.ts";
 import type { Address, PacketMessage, SerfMessage, Tags, Versions } from "./message.ts";
-import type { Profile } from "./profile.ts";
+import type { Profile } from "./timing-profile.ts";
 
 export interface GossipOptions {
   readonly name: string;

@@ -1,12 +1,12 @@
 import { ProglogError } from "../base/index.ts";
 import type { Context } from "./context.ts";
-import { SeenTimes } from "./event-log.ts";
 import { matchesExpression } from "./expression.ts";
 import * as limits from "./limits.ts";
 import type { Query, QueryFilter, QueryResponse, Tags } from "./message.ts";
 import type { QueryOptions } from "./options.ts";
 import type { IncomingQuery } from "./ready.ts";
 import type { Roster } from "./roster.ts";
+import { SeenTimes } from "./seen-events.ts";
 import type { Sender } from "./sender.ts";
 
 /**

@@ -1,6 +1,5 @@
 import { ProglogError } from "../base/index.ts";
 import type { Context } from "./context.ts";
-import { EventLog } from "./event-log.ts";
 import { LamportClock } from "./lamport.ts";
 import { Leave } from "./leave.ts";
 import * as limits from "./limits.ts";
@@ -13,6 +12,7 @@ import type { StateExchange } from "./push-pull.ts";
 import { INTERNAL_PREFIX, Queries } from "./queries.ts";
 import type { IncomingQuery, KeyOperation } from "./ready.ts";
 import { Roster } from "./roster.ts";
+import { EventLog } from "./seen-events.ts";
 import type { QueueName, Sender } from "./sender.ts";
 import type { MemberStates, StatesListener } from "./states.ts";
 

@@ -29,3 +29,5 @@ export const httpRequestsAheadMax = 1_000;
  * client sends the last id in a header: at most 2.2 KB, which proxies accept.
  */
 export const eventIdPartitionsMax = 128;
+/** The settings of a topic in one request that are checked for a warning. Kafka has fewer. */
+export const settingsWarnedMax = 100;

@@ -73,8 +73,17 @@ const NAME = [
 const UNKNOWN = { 404: "There is no such topic." };
 const TOO_MANY = { 429: "The cluster has no room for more partitions." };
 
-function answerWith(properties: Json): Json {
-  const schema = { type: "object", required: Object.keys(properties), properties };
+const WARNINGS = {
+  warnings: {
+    type: "array",
+    items: { type: "string" },
+    description: "The settings that are stored and have no effect.",
+  },
+};
+
+function answerWith(required: Json, optional: Json = {}): Json {
+  const properties = { ...required, ...optional };
+  const schema = { type: "object", required: Object.keys(required), properties };
   return { "application/json": { schema } };
 }
 
@@ -96,7 +105,7 @@ const createTopic = operation("createTopic", {
   summary: "Create a topic",
   parameters: NAME,
   requestBody: { required: false, content: json("TopicCreation") },
-  content: answerWith({ topic: { type: "string" }, created: { type: "boolean" } }),
+  content: answerWith({ topic: { type: "string" }, created: { type: "boolean" } }, WARNINGS),
   errors: { 409: "The topic exists.", ...TOO_MANY },
   errorHeaders: NOT_APPENDED,
 });
@@ -114,7 +123,7 @@ const changeTopic = operation("changeTopic", {
   summary: "Add partitions to a topic, or change some of its settings",
   parameters: NAME,
   requestBody: { required: true, content: json("TopicChange") },
-  content: answerWith({ changed: { type: "string" } }),
+  content: answerWith({ changed: { type: "string" } }, WARNINGS),
   errors: { ...UNKNOWN, ...TOO_MANY },
   errorHeaders: NOT_APPENDED,
 });

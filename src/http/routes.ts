@@ -1,5 +1,5 @@
 import type { CallKind } from "../base/index.ts";
-import { consumeOne, produceOne } from "./book.ts";
+import { consumeOne, produceOne } from "./book-routes.ts";
 import { consumeRecords } from "./consume.ts";
 import type { GatewayContext } from "./context.ts";
 import type { Exchange } from "./exchange.ts";

@@ -20,12 +20,14 @@ import {
   checkTopicName,
   DEFAULT_TOPIC,
   ProglogError,
+  topicSettingNotices,
 } from "../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../base/index.ts";
 import { describeTopic, failureOf, listTopics } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
+import { settingsWarnedMax } from "./limits.ts";
 
 const OF_CHANGE: ReadonlySet<string> = new Set(["partitions", "retention", "settings"]);
 const OF_CREATION: ReadonlySet<string> = new Set([...OF_CHANGE, "if_missing"]);
@@ -64,15 +66,16 @@ export async function createTopic(context: GatewayContext, exchange: Exchange): 
     if (!ifMissing || failureOf(caught).code !== "TOPIC_EXISTS") throw caught;
     created = false;
   }
-  exchange.json(200, { topic: name, created });
+  exchange.json(200, { topic: name, created, ...warningsOf(request) });
 }
 
 /** `POST /v1/topics/change?topic=` with `{"partitions", "retention", "settings"}`. */
 export async function changeTopic(context: GatewayContext, exchange: Exchange): Promise<void> {
   const name = nameIn(exchange);
   const body = await readFields(context, exchange, OF_CHANGE);
-  await ask(context, exchange, "SetTopic", readRequest(name, body));
-  exchange.json(200, { changed: name });
+  const request = readRequest(name, body);
+  await ask(context, exchange, "SetTopic", request);
+  exchange.json(200, { changed: name, ...warningsOf(request) });
 }
 
 /** `POST /v1/topics/delete?topic=`. */
@@ -99,6 +102,13 @@ async function ask(
   await control.ask(method, request, exchange.access);
   // The next request to this server should see the change. It is committed even if this fails.
   if (!topics.isLeading) await topics.readBarrier(exchange.signal).catch(failureOf);
+}
+
+/** Names the settings that are stored without an effect. */
+function warningsOf({ settings = {} }: TopicSettingsRequest): { readonly warnings?: string[] } {
+  const named = Object.entries(settings).slice(0, settingsWarnedMax);
+  const warnings = topicSettingNotices(Object.fromEntries(named));
+  return warnings.length === 0 ? {} : { warnings };
 }
 
 function nameIn({ search }: Exchange): string {

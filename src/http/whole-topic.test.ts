@@ -274,6 +274,11 @@ describe("whole topics over HTTP", () => {
         }),
       );
       assert.deepEqual(await described(), [3, { "retention.bytes": "-1" }]);
+      const settings = { "compresion.type": "gzip" };
+      assert.match(
+        JSON.stringify(await ok(post("/v1/topics/change?topic=life", { settings }))),
+        /"warnings":.*did you mean compression.type/,
+      );
       await ok(post("/v1/topics/delete?topic=life"));
       await refused(get("/v1/topics/describe?topic=life"), 404, /UNKNOWN_LOG/);
     });

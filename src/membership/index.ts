@@ -26,6 +26,6 @@
 export { Deferred } from "./deferred.ts";
 export { Membership, type MembershipOptions } from "./membership.ts";
 export type { MembershipEvent } from "./membership-event.ts";
-export type { GossipKeys, GossipWire } from "./ports.ts";
+export type { GossipKeys, GossipWire } from "./dependencies.ts";
 export { candidates, nextStep, type ReconcileStep, replicaOf } from "./reconcile.ts";
 export { fileSnapshot, readSnapshot, type SnapshotStore } from "./snapshot.ts";

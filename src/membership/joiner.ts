@@ -2,8 +2,8 @@ import { below, ProglogError } from "../base/index.ts";
 import type { Clock, Observer, Random } from "../base/index.ts";
 import type { Address } from "../gossip/index.ts";
 import { Deferred } from "./deferred.ts";
+import type { Addresses } from "./dependencies.ts";
 import * as limits from "./limits.ts";
-import type { Addresses } from "./ports.ts";
 
 export interface JoinerDeps {
   readonly clock: Clock;

@@ -22,12 +22,12 @@ import type {
   Tags,
 } from "../gossip/index.ts";
 import { Deferred } from "./deferred.ts";
+import type { Addresses, GossipKeys, GossipWire } from "./dependencies.ts";
 import { isSeed, Joiner } from "./joiner.ts";
 import * as limits from "./limits.ts";
 import { LogBudget } from "./log-budget.ts";
 import { EventHub } from "./membership-event.ts";
 import type { Listener, MembershipEvent } from "./membership-event.ts";
-import type { Addresses, GossipKeys, GossipWire } from "./ports.ts";
 import { changeKeys, KeyQueries, RunningQueries } from "./queries.ts";
 import type { QueryAnswer } from "./queries.ts";
 import { readSnapshot, SnapshotKeeper } from "./snapshot.ts";

@@ -6,7 +6,7 @@ import type {
   KeyResponse,
   QueryOptions,
 } from "../gossip/index.ts";
-import type { GossipKeys } from "./ports.ts";
+import type { GossipKeys } from "./dependencies.ts";
 
 export type QueryAnswer =
   | { readonly kind: "ack"; readonly from: string }

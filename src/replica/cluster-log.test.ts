@@ -1,10 +1,11 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ProglogError, silentObserver } from "../base/index.ts";
+import { encodeBatch, ProglogError, silentObserver } from "../base/index.ts";
 import type { AppendStream } from "../base/index.ts";
 import { ClusterLog } from "./cluster-log.ts";
 import type { AppendGate } from "./cluster-log.ts";
 import { record, rejects, startFixture } from "./testing/harness.ts";
+import { withReplica } from "./testing/sole-voter.ts";
 
 class Gate implements AppendGate {
   refusal: ProglogError | undefined;
@@ -48,3 +49,25 @@ test("an append passes the gate, is counted once, and leaves the gate when it is
     append_failures_total: 1,
   });
 });
+
+test("an append to several partitions is counted like others", () =>
+  withReplica(async (replica) => {
+    const counts: Record<string, number> = {};
+    const count = (name: string, by = 1): number => (counts[name] = (counts[name] ?? 0) + by);
+    const log = new ClusterLog(replica, {
+      gate: new Gate(),
+      ask: () => assert.fail("this server is the leader"),
+      observer: { ...silentObserver, count },
+    });
+    const part = (topic: string, create: boolean) => ({
+      to: { topic, partition: 0, create },
+      batch: encodeBatch([record, record], { nowMs: 1 }),
+    });
+    await log.appendAll([part("a", true), part("b", true)]);
+    await rejects(log.appendAll([part("c", false)]), "UNKNOWN_LOG", true);
+    assert.deepEqual(counts, {
+      appended_records_total: 4,
+      appended_bytes_total: 2 * part("a", true).batch.length,
+      append_failures_total: 1,
+    });
+  }));

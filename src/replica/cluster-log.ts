@@ -1,5 +1,6 @@
 import {
   ProglogError,
+  readBatchHeader,
   silentObserver,
   spanErrorOf,
   systemClock,
@@ -136,11 +137,24 @@ export class ClusterLog {
     options: AppendAllOptions = {},
   ): Promise<readonly AppendedBatch[]> {
     const refusal = this.#replica.topicsRefusal ?? this.#gate.enter();
-    if (refusal !== undefined) return Promise.reject(refuseEarly(refusal, {}));
+    if (refusal !== undefined) {
+      this.#countFailure(refusal);
+      return Promise.reject(refuseEarly(refusal, {}));
+    }
+    const startedAt = this.#clock.monotonic();
     const appended = this.#withLeader(options, () =>
       this.#forwarder.isNeeded(options)
         ? this.#forwarder.appendAll(batches, options)
         : this.#replica.appends.appendAll(batches, options),
+    );
+    void appended.then(
+      () => {
+        this.#observer.measure("append_duration_seconds", secondsSince(this.#clock, startedAt));
+        for (const { batch } of batches) {
+          this.#countAppended(readBatchHeader(batch).recordCount, batch.length);
+        }
+      },
+      (caught: unknown) => this.#countFailure(ProglogError.from(caught)),
     );
     return appended.finally(() => this.#gate.leave());
   }
@@ -211,7 +225,7 @@ export class ClusterLog {
     const tooEarly = leaderTarget(options.to) && this.#replica.topicsRefusal;
     const refusal = tooEarly ?? this.#gate.enter();
     if (refusal !== undefined) {
-      this.#observer.count("append_failures_total", 1, { code: refusal.code });
+      this.#countFailure(refusal);
       return Promise.reject(refuseEarly(refusal, options));
     }
     const startedAt = this.#clock.monotonic();
@@ -223,18 +237,25 @@ export class ClusterLog {
         this.#gate.leave();
         span?.end();
         this.#observer.measure("append_duration_seconds", secondsSince(this.#clock, startedAt));
-        if (duplicate) return;
-        this.#observer.count("appended_records_total", recordCount);
-        this.#observer.count("appended_bytes_total", bytes);
+        if (!duplicate) this.#countAppended(recordCount, bytes);
       },
       (caught: unknown) => {
         const error = ProglogError.from(caught);
         this.#gate.leave();
         span?.end(spanErrorOf(error));
-        this.#observer.count("append_failures_total", 1, { code: error.code });
+        this.#countFailure(error);
       },
     );
     return answer;
+  }
+
+  #countAppended(records: number, bytes: number): void {
+    this.#observer.count("appended_records_total", records);
+    this.#observer.count("appended_bytes_total", bytes);
+  }
+
+  #countFailure({ code }: ProglogError): void {
+    this.#observer.count("append_failures_total", 1, { code });
   }
 
   /** Retries during an election, if the attempt certainly appended nothing. */

@@ -8,7 +8,7 @@
  *
  * The leader decides all waiting appends in one round whenever its disk is idle, so appends that
  * arrive during an fsync share the next one. Followers forward appends to the leader. Links, clock and
- * randomness are interfaces (`ports.ts`), so that the simulator can run this code.
+ * randomness are interfaces (`dependencies.ts`), so that the simulator can run this code.
  *
  * Invariants:
  *
@@ -47,7 +47,7 @@ export type { BootstrapState, Outcome, Proposal, Waiting } from "./bootstrap.ts"
 export { leaderTarget } from "./appends/checks.ts";
 export { type AppendGate, ClusterLog, type ClusterLogOptions } from "./cluster-log.ts";
 export type { PeerMessage, RaftEnvelope } from "../raft/index.ts";
-export type { Peers } from "./ports.ts";
+export type { Peers } from "./dependencies.ts";
 export { ProducerTable } from "./producers/producers.ts";
 export { recoverAlone } from "./recover.ts";
 export { Replica } from "./replica.ts";

@@ -9,7 +9,7 @@ import type {
   ServerInfo,
 } from "../base/index.ts";
 import type { ReplicaId, RoleName } from "../raft/index.ts";
-import type { Peers, ReplicaLog } from "./ports.ts";
+import type { Peers, ReplicaLog } from "./dependencies.ts";
 import type { ProducerTable } from "./producers/producers.ts";
 
 /** The options of an atomic append to several partitions. */

@@ -3,8 +3,8 @@ import type { Clock, Observer } from "../base/index.ts";
 import type { DamagedRange, Entry, InTurn } from "../log/index.ts";
 import type { FetchedEntries, FetchEntries, PeerMessage, ReplicaId } from "../raft/index.ts";
 import { checkReceived } from "./consensus/entry-checks.ts";
+import type { Peers, ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
-import type { Peers, ReplicaLog } from "./ports.ts";
 
 export interface RepairDeps {
   readonly log: ReplicaLog;

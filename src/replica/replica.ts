@@ -37,6 +37,8 @@ import { Appends } from "./appends/appends.ts";
 import { abortError, checkOffset } from "./appends/checks.ts";
 import { needsUpgrade } from "./appends/topic-rules.ts";
 import { Consensus } from "./consensus/consensus.ts";
+import { noPeers } from "./dependencies.ts";
+import type { ReplicaPorts } from "./dependencies.ts";
 import * as limits from "./limits.ts";
 import { ReadRounds } from "./linearizable-reads.ts";
 import { Members } from "./members.ts";
@@ -47,8 +49,6 @@ import type {
   ReplicaStatus,
   ReplicaTiming,
 } from "./options.ts";
-import { noPeers } from "./ports.ts";
-import type { ReplicaPorts } from "./ports.ts";
 import { Repair } from "./repair.ts";
 import { Retention } from "./retention.ts";
 import type { RetentionRule } from "./retention.ts";

@@ -3,9 +3,9 @@ import type { Clock, Observer } from "../base/index.ts";
 import { emptiedTopics, encodeRemovals } from "../log/index.ts";
 import type { Erasure, LogStart, PartitionRecords, Removal } from "../log/index.ts";
 import type { Appends } from "./appends/appends.ts";
+import type { ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
 import type { TotalRetentionOptions } from "./options.ts";
-import type { ReplicaLog } from "./ports.ts";
 import { TotalRetention } from "./total-retention.ts";
 
 /** How much of `default` is kept; 0 disables a limit. */

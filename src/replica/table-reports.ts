@@ -2,8 +2,8 @@ import { TableUsage } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { topicsUsedRatio } from "./appends/topic-creators.ts";
 import type { TopicCreators } from "./appends/topic-creators.ts";
+import type { ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
-import type { ReplicaLog } from "./ports.ts";
 import type { ProducerTable } from "./producers/producers.ts";
 
 export interface TableReportsDeps {

@@ -3,9 +3,9 @@ import type { Observer } from "../base/index.ts";
 import { encodeRemovals } from "../log/index.ts";
 import type { LogStart, Removal, TotalCut } from "../log/index.ts";
 import type { Appends } from "./appends/appends.ts";
+import type { ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
 import type { TotalRetentionOptions } from "./options.ts";
-import type { ReplicaLog } from "./ports.ts";
 
 export interface TotalRetentionDeps {
   readonly log: ReplicaLog;

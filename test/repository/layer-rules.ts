@@ -67,7 +67,7 @@ export const SIM_ENTERS: ReadonlySet<string> = new Set([
   "src/agent/commit-log.ts",
   "src/agent/data-log.ts",
   "src/agent/cluster/forwarding.ts",
-  "src/agent/ports.ts",
+  "src/agent/dependencies.ts",
   "src/service/consume.ts",
   "src/service/tails/tails.ts",
 ]);

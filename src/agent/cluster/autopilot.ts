@@ -1,8 +1,8 @@
 import { membersOf, ProglogError, systemClock } from "../../base/index.ts";
 import type { Clock, ConfigurationMember, Observer } from "../../base/index.ts";
 import type { Replica } from "../../replica/index.ts";
+import type { MembersSeen } from "../dependencies.ts";
 import * as limits from "../limits.ts";
-import type { MembersSeen } from "../ports.ts";
 
 export interface AutopilotOptions {
   /** A server is removed after this time without contact. 0: never. */

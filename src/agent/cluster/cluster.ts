@@ -5,7 +5,7 @@ import type { Replica, ReplicaTiming, TotalRetentionOptions } from "../../replic
 import type { Gate, GroupControl } from "../../service/index.ts";
 import { startReplica } from "../data-log.ts";
 import type { DataLog } from "../data-log.ts";
-import type { AgentPorts, MembersSeen, PeerSecurity } from "../ports.ts";
+import type { AgentPorts, MembersSeen, PeerSecurity } from "../dependencies.ts";
 import type { Status } from "../status.ts";
 import { AppendDrain } from "./append-drain.ts";
 import { Autopilot } from "./autopilot.ts";

@@ -21,8 +21,8 @@ import type {
   GroupControl,
 } from "../../service/index.ts";
 import type { PeerCalls } from "../../transport/index.ts";
+import type { MembersSeen } from "../dependencies.ts";
 import * as limits from "../limits.ts";
-import type { MembersSeen } from "../ports.ts";
 import type { AppendDrain } from "./append-drain.ts";
 import { replicasSeen } from "./gossip-tags.ts";
 import { changeOrTimeout, transferTo } from "./leadership-transfer.ts";

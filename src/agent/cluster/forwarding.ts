@@ -3,7 +3,7 @@ import type { Observer } from "../../base/index.ts";
 import { ClusterLog } from "../../replica/index.ts";
 import type { ClusterLogOptions, Replica } from "../../replica/index.ts";
 import type { PeerCalls } from "../../transport/index.ts";
-import type { AgentPorts } from "../ports.ts";
+import type { AgentPorts } from "../dependencies.ts";
 import type { AppendDrain } from "./append-drain.ts";
 
 interface ForwardingDeps {

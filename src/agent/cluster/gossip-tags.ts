@@ -1,6 +1,6 @@
 import type { ConfigurationMember } from "../../base/index.ts";
 import { replicaOf } from "../../membership/index.ts";
-import type { MembersSeen } from "../ports.ts";
+import type { MembersSeen } from "../dependencies.ts";
 
 /** Names of the gossip tags that describe a server. */
 export const TAG = {

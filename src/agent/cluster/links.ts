@@ -30,8 +30,8 @@ import type {
   Protocol,
   Refused,
 } from "../../transport/index.ts";
+import type { AgentPorts, PeerSecurity } from "../dependencies.ts";
 import * as limits from "../limits.ts";
-import type { AgentPorts, PeerSecurity } from "../ports.ts";
 import type { PeerAddresses } from "./peer-addresses.ts";
 
 interface LinksOptions {

@@ -2,7 +2,7 @@ import type { ConfigurationMember } from "../../base/index.ts";
 import type { PeerDescription } from "../../replica/index.ts";
 import type { PeerAddress } from "../../transport/index.ts";
 import { parseAddress } from "../config/values.ts";
-import type { MembersSeen } from "../ports.ts";
+import type { MembersSeen } from "../dependencies.ts";
 import { TAG } from "./gossip-tags.ts";
 
 /**

@@ -4,8 +4,8 @@ import { candidates, nextStep } from "../../membership/index.ts";
 import type { ReconcileStep } from "../../membership/index.ts";
 import type { Replica } from "../../replica/index.ts";
 import type { HelloAnswer } from "../../transport/index.ts";
+import type { MembersSeen } from "../dependencies.ts";
 import * as limits from "../limits.ts";
-import type { MembersSeen } from "../ports.ts";
 import { replicasSeen } from "./gossip-tags.ts";
 import type { Links } from "./links.ts";
 

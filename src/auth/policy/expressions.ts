@@ -2,7 +2,7 @@
  * What the text of a Casbin expression says: a model's matcher, or a rule for `eval` in a policy
  * line. Casbin writes `r.sub` as `r_sub`.
  */
-import { shown } from "../shown.ts";
+import { shown } from "../untrusted-text.ts";
 
 /** Placeholders of Casbin's path patterns, by the functions that replace them. */
 const PLACEHOLDERS: readonly (readonly [functions: RegExp, start: string, whole: RegExp])[] = [

@@ -1,4 +1,4 @@
-import { shown } from "../shown.ts";
+import { shown } from "../untrusted-text.ts";
 import { isOnlyUsedIn, problemOfExpression, problemOfPattern } from "./expressions.ts";
 import { roleFieldsOf } from "./model.ts";
 import type { PolicyModel } from "./model.ts";

@@ -1,6 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import * as limits from "../limits.ts";
-import { shown } from "../shown.ts";
+import { shown } from "../untrusted-text.ts";
 import { fieldChecksOf, nameFieldsOf } from "./fields.ts";
 import { invalid } from "./model.ts";
 import type { PolicyModel } from "./model.ts";

@@ -1,7 +1,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
-import { shown } from "../shown.ts";
+import { shown } from "../untrusted-text.ts";
 import { PolicyEnforcer } from "./enforcer.ts";
 import { isOnlyMatchedByPattern } from "./expressions.ts";
 import type { Action } from "./fields.ts";

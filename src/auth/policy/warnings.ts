@@ -2,7 +2,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { isTopicName } from "../../base/index.ts";
 import { isClientName } from "../identity.ts";
 import * as limits from "../limits.ts";
-import { shown } from "../shown.ts";
+import { shown } from "../untrusted-text.ts";
 import { ACTIONS } from "./fields.ts";
 import type { PolicyLine } from "./lines.ts";
 import type { PolicyModel } from "./model.ts";

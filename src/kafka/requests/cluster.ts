@@ -8,8 +8,8 @@ import type {
   DESCRIBE_CLUSTER,
   DESCRIBE_LOG_DIRS,
 } from "../messages/index.ts";
+import { clusterOperations } from "./authorized-operations.ts";
 import { answerEach } from "./elements.ts";
-import { clusterOperations } from "./operations.ts";
 
 const ENDPOINT = { brokers: 1, controllers: 2 } as const;
 

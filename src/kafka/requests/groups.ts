@@ -20,8 +20,8 @@ import type {
   OFFSET_FETCH,
   SYNC_GROUP,
 } from "../messages/index.ts";
+import { groupOperations } from "./authorized-operations.ts";
 import { ANSWER_ELEMENTS_MAX, answerEach, answerPartitions } from "./elements.ts";
-import { groupOperations } from "./operations.ts";
 
 const GROUP = 0;
 const TRANSACTION = 1;

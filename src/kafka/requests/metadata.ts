@@ -9,9 +9,9 @@ import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { METADATA } from "../messages/index.ts";
+import { clusterOperations, topicOperations } from "./authorized-operations.ts";
+import { createMissing } from "./auto-create-topics.ts";
 import { answerEach } from "./elements.ts";
-import { createMissing } from "./first-use.ts";
-import { clusterOperations, topicOperations } from "./operations.ts";
 
 type Response = ResponseOf<typeof METADATA>;
 type Topic = Response["topics"][number];

@@ -22,9 +22,9 @@ import type {
 } from "../../base/index.ts";
 import type { TopicRequest } from "../../log/index.ts";
 import type { Consensus } from "../consensus/consensus.ts";
+import type { ReplicaLog } from "../dependencies.ts";
 import * as limits from "../limits.ts";
 import type { AppendAllOptions } from "../options.ts";
-import type { ReplicaLog } from "../ports.ts";
 import { checkProducerName } from "../producers/codec.ts";
 import type { ProducerTable } from "../producers/producers.ts";
 import { TableReports } from "../table-reports.ts";

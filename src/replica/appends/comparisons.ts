@@ -11,8 +11,8 @@ import {
 } from "../../base/index.ts";
 import type { Clock, InflateInPieces } from "../../base/index.ts";
 import type { Partition, PartitionReads } from "../../log/index.ts";
+import type { ReplicaLog } from "../dependencies.ts";
 import * as limits from "../limits.ts";
-import type { ReplicaLog } from "../ports.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
 import type { Content, Outcome, Proposal } from "./proposals.ts";
 import { digestOf, digestOfPlain } from "./records-digest.ts";

@@ -19,8 +19,8 @@ import {
 import type { EntryType, Partition, TopicChange, TopicPart } from "../../log/index.ts";
 import type { NewEntry } from "../../raft/index.ts";
 import type { Consensus } from "../consensus/consensus.ts";
+import type { ReplicaLog } from "../dependencies.ts";
 import * as limits from "../limits.ts";
-import type { ReplicaLog } from "../ports.ts";
 import { encodeProducerCreated } from "../producers/codec.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
 import { aheadKey } from "../producers/partitions.ts";

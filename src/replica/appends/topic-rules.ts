@@ -8,7 +8,7 @@ import {
 import type { AppendTarget } from "../../base/index.ts";
 import { planChange } from "../../log/index.ts";
 import type { Partition, TopicChange, TopicRequest } from "../../log/index.ts";
-import type { ReplicaLog } from "../ports.ts";
+import type { ReplicaLog } from "../dependencies.ts";
 import { ownerOf } from "../producers/codec.ts";
 import type { Proposal } from "./proposals.ts";
 import type { TopicCreators } from "./topic-creators.ts";

@@ -21,9 +21,9 @@ import type {
   StorageApply,
   StorageResponse,
 } from "../../raft/index.ts";
+import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
 import * as limits from "../limits.ts";
 import type { ReplicaTiming } from "../options.ts";
-import type { ReplicaLog, ReplicaPorts } from "../ports.ts";
 import { Applier } from "./applier.ts";
 import { isSequel } from "./entry-checks.ts";
 import { HardStateKeeper } from "./hard-state.ts";

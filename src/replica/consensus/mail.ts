@@ -1,8 +1,8 @@
 import { ProglogError } from "../../base/index.ts";
 import type { Configuration } from "../../base/index.ts";
 import type { Message, Raft, RaftEnvelope, ReplicaId } from "../../raft/index.ts";
+import type { Peers, ReplicaLog, ReplicaPorts } from "../dependencies.ts";
 import type { ReplicaTiming } from "../options.ts";
-import type { Peers, ReplicaLog, ReplicaPorts } from "../ports.ts";
 import { checkReceived } from "./entry-checks.ts";
 
 export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observer"> {

@@ -2,7 +2,7 @@ import { ProglogError } from "../../base/index.ts";
 import type { Configuration } from "../../base/index.ts";
 import type { DamagedRange } from "../../log/index.ts";
 import type { InitialState, ReplicaId } from "../../raft/index.ts";
-import type { ReplicaLog } from "../ports.ts";
+import type { ReplicaLog } from "../dependencies.ts";
 import type { HardStateKeeper } from "./hard-state.ts";
 import { RaftStorage } from "./raft-storage.ts";
 import type { RaftStorageDeps } from "./raft-storage.ts";

@@ -1,7 +1,12 @@
 import { ProglogError, soleVoter } from "../../base/index.ts";
-import { CommittedTopics, decodeLogStart, ENTRY_TYPE, nextAppendedAt } from "../../log/index.ts";
-import { TopicTable } from "../../log/index.ts";
 import type { ReclaimStatus } from "../../base/index.ts";
+import {
+  CommittedTopics,
+  decodeLogStart,
+  ENTRY_TYPE,
+  nextAppendedAt,
+  TopicTable,
+} from "../../log/index.ts";
 import type {
   Entry,
   HardState,
@@ -10,7 +15,7 @@ import type {
   SideState,
   TermRun,
 } from "../../log/index.ts";
-import type { ReplicaLog } from "../ports.ts";
+import type { ReplicaLog } from "../dependencies.ts";
 
 interface PendingSync {
   readonly length: number;
