@@ -17,7 +17,7 @@ import type { StreamReceiver } from "./http2-requests.ts";
 import * as limits from "./limits.ts";
 import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
-import { handlerOf, kindOf, methodsOf, ROUTES } from "./routes.ts";
+import { handlerOf, kindOf, methodsOf, ROUTES, TOPIC_CHANGES } from "./routes.ts";
 import { topicIn } from "./topics.ts";
 
 export interface HttpGatewayOptions extends Partial<OriginOptions> {
@@ -177,6 +177,8 @@ class Gateway implements HttpGateway, ExchangeHost {
       }
       const handler = handlerOf(route, method);
       if (handler !== undefined) {
+        // After the preflight and with the CORS headers, so that the page can read the reason.
+        if (TOPIC_CHANGES.has(handler)) this.#originCheck.requireNamed(request);
         if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
         await handler(this.#context, exchange);
       } else if (method === "OPTIONS") {

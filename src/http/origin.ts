@@ -77,6 +77,16 @@ export class OriginCheck {
     };
   }
 
+  /**
+   * Throws `PERMISSION_DENIED` for a page that only `*` allows. There is no exception for an origin
+   * that matches `Host`: with `*` every host is accepted, so DNS rebinding could fake that.
+   */
+  requireNamed({ headers: { origin } }: IncomingMessage): void {
+    if (origin === undefined || (origin !== "*" && this.#origins.has(origin.toLowerCase()))) return;
+    const message = `the origin ${quote(origin)} may not create, change or delete topics, because * does not cover that: name it in --http-allow-origin`;
+    throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
+  }
+
   #checkHost(request: IncomingMessage): void {
     if (countOf(request.rawHeaders, "host") > 1)
       throw invalid("the request has more than one Host header");

@@ -15,7 +15,7 @@ import {
 import { produceRecords } from "./produce.ts";
 import { changeTopic, createTopic, deleteTopic, getTopic, getTopics } from "./topic-routes.ts";
 
-type Handler = (context: GatewayContext, exchange: Exchange) => Promise<void> | void;
+export type Handler = (context: GatewayContext, exchange: Exchange) => Promise<void> | void;
 
 /** The handlers of a path. `HEAD` is answered like `GET`, without the body. */
 type Route = Readonly<Partial<Record<"GET" | "POST", Handler>>>;
@@ -38,6 +38,13 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/readyz", { GET: getReadiness }],
   ["/metrics", { GET: getMetrics }],
   ["/openapi.json", { GET: getOpenApi }],
+]);
+
+/** These can destroy records, so a web page needs an origin that is allowed by name. */
+export const TOPIC_CHANGES: ReadonlySet<Handler> = new Set<Handler>([
+  createTopic,
+  changeTopic,
+  deleteTopic,
 ]);
 
 export function handlerOf(route: Route, method: string): Handler | undefined {
