@@ -159,13 +159,21 @@ async function appendByKey(
   }
   const { signal, origin } = exchange;
   const { span } = exchange.call;
-  const partitionOf = await partitionerOf(topics, to, signal);
+  const loop = new SharedLoop(clock);
+  if (to.create === true && topics.named(to.topic) === undefined) {
+    // A request with an invalid record must not create the topic.
+    for (let index = 0; index < request.count; index++) {
+      request.recordAt(index);
+      if (loop.isOver) await loop.next();
+    }
+    exchange.throwIfRevoked();
+  }
+  const partitionOf = await partitionerOf(topics, to, signal, origin);
   const builders = new Map<number, BatchBuilder>();
   const partitions: number[] = [];
   /** The position of each record in its batch. */
   const deltas: number[] = [];
   const nowMs = clock.now();
-  const loop = new SharedLoop(clock);
   for (let index = 0; index < request.count; index++) {
     const record = request.recordAt(index);
     const partition = partitionOf(record.key);

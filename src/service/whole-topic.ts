@@ -1,7 +1,7 @@
 /** Requests that name all partitions of a topic. Callers check the permission. */
 import type { RequestedTopic } from "../api/index.ts";
-import { DEFAULT_TOPIC, partitionOfKey, ProglogError } from "../base/index.ts";
-import type { AppendTarget } from "../base/index.ts";
+import { DEFAULT_TOPIC, encodeBatch, partitionOfKey, ProglogError } from "../base/index.ts";
+import type { AppendOrigin, AppendTarget } from "../base/index.ts";
 import type { Tails } from "./tails/tails.ts";
 import { findPartition, tailsOf } from "./targets.ts";
 import type { PartitionReader, Topics } from "./topics.ts";
@@ -51,18 +51,23 @@ const keylessRequests = new WeakMap<PartitionReader, number>();
 
 /**
  * Chooses the partitions for the records of one request. Those without a key share one partition,
- * and those of the next request get the next one. Rejects with `UNKNOWN_LOG` unless the topic exists or
- * the append creates it.
+ * and those of the next request get the next one. A missing topic is created if `create` is set;
+ * otherwise, this rejects with `UNKNOWN_LOG`.
  */
 export async function partitionerOf(
   topics: Topics,
   { topic, create }: AppendTarget,
   signal: AbortSignal,
+  origin?: AppendOrigin,
 ): Promise<(key: Uint8Array | null | undefined) => number> {
   // With an outdated number of partitions, two servers would put one key into different partitions.
   if (topic !== DEFAULT_TOPIC && !topics.isLeading) await topics.readBarrier(signal);
+  if (create === true && topics.named(topic) === undefined) {
+    // Another request may be creating the topic with more partitions, so the leader decides first.
+    await createByAppend(topics, topic, origin);
+    await topics.readBarrier(signal);
+  }
   const count = topics.named(topic)?.partitionCount ?? 0;
-  if (count === 0 && create === true) return () => 0;
   const first = findPartition(topics, { topic, partition: 0 });
   let keyless: number | undefined;
   const nextKeyless = (): number => {
@@ -72,4 +77,22 @@ export async function partitionerOf(
   };
   return (key) =>
     key === undefined || key === null ? (keyless ??= nextKeyless()) : partitionOfKey(key, count);
+}
+
+/**
+ * Creates a topic, unless it exists, by an append for an offset that it cannot have. An append tells the
+ * leader to which subject's share the topic counts, and may use the reserve.
+ */
+export async function createByAppend(
+  topics: Topics,
+  topic: string,
+  origin: AppendOrigin | undefined,
+): Promise<void> {
+  const to = { topic, partition: 0, create: true };
+  const batch = encodeBatch([{ value: null }], { nowMs: 0 });
+  try {
+    await topics.appendAll([{ to, batch, expectedOffset: Number.MAX_SAFE_INTEGER }], { origin });
+  } catch (error) {
+    if (ProglogError.from(error).code !== "OFFSET_MISMATCH") throw error;
+  }
 }
