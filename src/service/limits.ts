@@ -22,6 +22,8 @@ export const tailReadsMax = 8;
 export const recordReadsMax = 16;
 /** Streams and calls that wait for new records on one server. */
 export const tailWaitersMax = 100_000;
+/** The part of these that streams of whole topics can take, so that other streams have room. */
+export const wholeTopicWaitersMax: number = tailWaitersMax / 2;
 /** Concurrent calls and requests of a process, over all connections; further ones are refused. */
 export const callsMax = 200_000;
 /**

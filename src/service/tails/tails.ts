@@ -37,6 +37,7 @@ export class Tails {
   readonly #runSoon: (task: () => void) => void;
   readonly #ready = new LinkedList<TailEntry>();
   #count = 0;
+  #wholeTopicCount = 0;
   #scheduled = false;
   #turnEndsAt = 0;
   #closed: ProglogError | undefined;
@@ -81,7 +82,22 @@ export class Tails {
     endAll(this.#ready, error);
   }
 
-  // For `PartitionTails`.
+  /** Counts places in the share of whole topics, besides `admit`. Throws `RESOURCE_EXHAUSTED`. */
+  takeShare(places: number): void {
+    if (this.#wholeTopicCount + places > limits.wholeTopicWaitersMax) {
+      throw new ProglogError(
+        "RESOURCE_EXHAUSTED",
+        "too many streams read whole topics: retry later or on another server",
+      );
+    }
+    this.#wholeTopicCount += places;
+  }
+
+  releaseShare(places: number): void {
+    this.#wholeTopicCount -= places;
+  }
+
+  // For `PartitionTails` and `TopicStream`.
 
   /** Counts a new entry. Throws `RESOURCE_EXHAUSTED`, or after `close` the error that it got. */
   admit(): void {

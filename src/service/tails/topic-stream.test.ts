@@ -40,7 +40,7 @@ async function slowStream() {
   const options = { partitions, offsets: [], follow: true, maxRecords: 0, formatOf: () => FORMAT };
   const stream = new TopicStream(tails, sink, options);
   await settle();
-  return { tails, stream, seen };
+  return { tails, stream, seen, log, sink, options };
 }
 
 test("a full sink stops the reads of all partitions, each of which is counted", async () => {
@@ -58,6 +58,35 @@ test("a server without a leader ends the stream, and nothing stays counted", asy
   const { tails, seen } = await slowStream();
   tails.dismiss(new ProglogError("NOT_LEADER", "there is no leader"));
   assert.deepEqual([seen.error, tails.count], ["NOT_LEADER", 0]);
+});
+
+test("a running stream continues when all places are taken", async () => {
+  const { tails, stream: first, seen, log, sink, options } = await slowStream();
+  first.close();
+  const offsets = options.partitions.map(() => 1);
+  const partitions = options.partitions.map((each): PartitionReader =>
+    Object.defineProperty({ ...each }, "highWatermark", { get: () => log.reader.highWatermark }),
+  );
+  const stream = new TopicStream(tails, sink, { ...options, partitions, offsets });
+  while (tails.count < limits.tailWaitersMax) tails.admit();
+  await log.append({ value: Buffer.from("y") });
+  await settle();
+  stream.resume();
+  await settle();
+  assert.deepEqual([seen.error, stream.position.slice(0, 3)], ["", [2, 2, 1]]);
+  stream.close();
+  assert.equal(tails.count, limits.tailWaitersMax - COUNT - 1);
+});
+
+test("streams of whole topics take only their share of the places", async () => {
+  const { tails, stream, sink, options } = await slowStream();
+  tails.takeShare(limits.wholeTopicWaitersMax - 2 * COUNT - 1);
+  assert.throws(() => new TopicStream(tails, sink, options), /read whole topics/);
+  assert.equal(tails.count, COUNT + 1);
+  stream.close();
+  stream.close();
+  tails.takeShare(2 * COUNT + 1);
+  assert.throws(() => tails.takeShare(1), { code: "RESOURCE_EXHAUSTED" });
 });
 
 test("a follower catches up before it chooses partitions", async () => {

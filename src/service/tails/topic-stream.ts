@@ -59,6 +59,10 @@ export class TopicStream implements ChangeListener {
   /** The turns that are left in this round, and the part of the limit that each of them gets. */
   #roundTurns = 0;
   #roundRecords = 0;
+  /** The places in the share of whole topics: one for the turns, and one for each watch. */
+  #sharePlaces = 0;
+  /** Between turns, the stream keeps their place, so that it continues on a full server. */
+  #keepsPlace = false;
   #isFull = false;
   #ended = false;
 
@@ -70,6 +74,8 @@ export class TopicStream implements ChangeListener {
     this.#formatOf = options.formatOf;
     this.#recordsLeft = options.maxRecords || Infinity;
     try {
+      this.#takeShare(1);
+      this.#keepPlace();
       this.#add(options.partitions, options.offsets);
       // The topic may have grown since the caller looked.
       if (this.#follows) this.#addNew();
@@ -97,6 +103,9 @@ export class TopicStream implements ChangeListener {
     this.#ended = true;
     this.#turn?.stream.close();
     for (const { watch } of this.#sources) watch?.close();
+    this.#releasePlace();
+    this.#tails.releaseShare(this.#sharePlaces);
+    this.#sharePlaces = 0;
   }
 
   fail(error: ProglogError): void {
@@ -115,6 +124,21 @@ export class TopicStream implements ChangeListener {
     }
   }
 
+  #takeShare(places: number): void {
+    this.#tails.takeShare(places);
+    this.#sharePlaces += places;
+  }
+
+  #keepPlace(): void {
+    this.#tails.admit();
+    this.#keepsPlace = true;
+  }
+
+  #releasePlace(): void {
+    if (this.#keepsPlace) this.#tails.leave();
+    this.#keepsPlace = false;
+  }
+
   #addNew(): void {
     const { log } = this.#sources[0] as Source;
     const added = partitionsFrom(this.#tails.topics, log, this.#sources.length);
@@ -124,6 +148,7 @@ export class TopicStream implements ChangeListener {
   /** Partitions without an offset begin at their start. */
   #add(partitions: readonly PartitionReader[], offsets: readonly number[]): void {
     const count = this.#sources.length + partitions.length;
+    if (this.#follows) this.#takeShare(partitions.length);
     this.#sink.onPartitions(count, partitions.length * PARTITION_BYTES);
     for (const log of partitions) {
       this.#offsets.push(offsets[log.partition] ?? log.lowestOffset);
@@ -151,6 +176,7 @@ export class TopicStream implements ChangeListener {
     this.#roundTurns -= 1;
     this.#queue.delete(partition);
     const { log, endOffset } = this.#sources[partition] as Source;
+    this.#releasePlace();
     const stream = this.#tails.of(log).follow(this.#turnSink, {
       format: this.#formatOf(log),
       offset: this.#offsets[partition] as number,
@@ -173,6 +199,7 @@ export class TopicStream implements ChangeListener {
     const partition = this.#advance(false);
     this.#turn = undefined;
     try {
+      this.#keepPlace();
       this.#enqueue(partition);
       if (this.#recordsLeft > 0 && (this.#follows || this.#queue.size > 0)) {
         this.#next();
