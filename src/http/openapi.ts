@@ -152,7 +152,7 @@ const record = {
   properties: {
     offset: ref("Offset"),
     timestamp_ms: { type: "integer", description: "Milliseconds since 1970." },
-    topic: { type: "string", description: "Absent for `default`, except with `partition=all`." },
+    topic: { type: "string", description: "Like `partition`, only with `partition=all`." },
     partition: WHOLE,
     ...keyFields,
     ...valueFields,

@@ -1,6 +1,5 @@
 /** The encodings of records in streams. Streams share encoded records if they use the same object. */
 import { recordToJson, recordToJsonPieces } from "../api/index.ts";
-import { DEFAULT_TOPIC } from "../base/index.ts";
 import type { RecordCursor, TopicPartition } from "../base/index.ts";
 import type { PartitionReader, RecordFormat } from "../service/index.ts";
 
@@ -8,27 +7,21 @@ export type StreamKind = "ndjson" | "sse";
 
 type Formats = Readonly<Record<StreamKind, RecordFormat>>;
 
-/** Released programs compare the records of `default`, so these do not name their source. */
-const OF_DEFAULT = createFormats(undefined);
-const withSource = new WeakMap<PartitionReader, Formats>();
-
-/** For a stream of one partition. */
-export function formatOf(log: PartitionReader, kind: StreamKind): RecordFormat {
-  return (log.topic === DEFAULT_TOPIC ? OF_DEFAULT : formatsWithSource(log))[kind];
-}
+/**
+ * For a stream of one partition. Its records do not name their source, because released programs
+ * compare them, or append them to servers that reject these fields.
+ */
+export const FORMATS: Formats = createFormats(undefined);
+const withSource = new WeakMap<PartitionReader, RecordFormat>();
 
 /** For a stream of a whole topic: lines that name their source. */
 export function lineFormatOf(log: PartitionReader): RecordFormat {
-  return formatsWithSource(log).ndjson;
-}
-
-function formatsWithSource(log: PartitionReader): Formats {
-  let formats = withSource.get(log);
-  if (formats === undefined) {
-    formats = createFormats({ topic: log.topic, partition: log.partition });
-    withSource.set(log, formats);
+  let format = withSource.get(log);
+  if (format === undefined) {
+    format = createFormats({ topic: log.topic, partition: log.partition }).ndjson;
+    withSource.set(log, format);
   }
-  return formats;
+  return format;
 }
 
 function createFormats(source: TopicPartition | undefined): Formats {

@@ -15,7 +15,7 @@ import type { HttpLimits } from "./context.ts";
 import { errorBody } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
 import * as limits from "./limits.ts";
-import { formatOf, lineFormatOf } from "./record-formats.ts";
+import { FORMATS, lineFormatOf } from "./record-formats.ts";
 import type { StreamKind } from "./record-formats.ts";
 
 export const STREAM_TYPES: Readonly<Record<StreamKind, string>> = {
@@ -78,7 +78,7 @@ export class RecordStream implements TopicSink {
    * of `PartitionTails.follow`.
    */
   follow(tails: PartitionTails, options: Omit<TailOptions, "format">): void {
-    this.#tail = tails.follow(this, { ...options, format: formatOf(tails.log, this.#kind) });
+    this.#tail = tails.follow(this, { ...options, format: FORMATS[this.#kind] });
     this.#watchResponse();
   }
 

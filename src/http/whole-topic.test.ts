@@ -18,6 +18,7 @@ interface Placed {
   readonly partitions: number[];
 }
 
+const NAMED = "https://console.example";
 const SSE = { accept: "text/event-stream" };
 
 let server: TestServer;
@@ -67,7 +68,7 @@ async function topicWith(name: string, counts: readonly number[]): Promise<strin
 
 describe("whole topics over HTTP", () => {
   before(async () => {
-    server = await startTestServer();
+    server = await startTestServer({ settings: { httpAllowOrigin: ["*", NAMED] } });
   });
   after(() => server.close());
 
@@ -117,6 +118,28 @@ describe("whole topics over HTTP", () => {
       assert.deepEqual(await linesOf(path), []);
     });
 
+    test("keys find their partitions while the topic is being created", async () => {
+      const keys = ["a", "b", "c", "d", "e", "f"];
+      const records = keys.map((key) => ({ key, value: "x" }));
+      for (let n = 0; n < 5; n++) {
+        const [creation, { partitions }] = await Promise.all([
+          post(`/v1/topics?topic=race${n}`, { partitions: 4 }),
+          ok<Placed>(post(`/v1/records?topic=race${n}&partition=all&create`, { records })),
+        ]);
+        const count = creation.ok ? 4 : 1;
+        assert.deepEqual(
+          partitions,
+          keys.map((key) => partitionOfKey(Buffer.from(key), count)),
+        );
+      }
+    });
+
+    test("an invalid record creates no topic", async () => {
+      const path = "/v1/records?topic=never&partition=all&create";
+      await refused(post(path, { records: [{ value: "x" }, { value: 1 }] }), 400, /records\[1\]/);
+      await refused(get("/v1/topics/describe?topic=never"), 404, /UNKNOWN_LOG/);
+    });
+
     test("a missing topic needs create, and default is a topic with one partition", async () => {
       const record = { key: "k", value: "x" };
       await refused(post("/v1/records?topic=fresh&partition=all", record), 404, /UNKNOWN_LOG/);
@@ -152,6 +175,14 @@ describe("whole topics over HTTP", () => {
         get("/v1/offsets?topic=starts&partition=all&timestamp_ms=1"),
       );
       assert.deepEqual(partitions[2], { partition: 2, lowest: 0, next: 1, at_timestamp: 0 });
+    });
+
+    test("name the source of each record, unlike reads of one partition", async () => {
+      const path = await topicWith("sources", [0, 1]);
+      const fieldsOf = async (of: string): Promise<string> =>
+        Object.keys((await linesOf(of))[0] ?? {}).join();
+      assert.equal(await fieldsOf(path), "offset,timestamp_ms,topic,partition,value");
+      assert.equal(await fieldsOf(path.replace("all", "1")), "offset,timestamp_ms,value");
     });
 
     test("share a limit among the partitions", async () => {
@@ -283,7 +314,7 @@ describe("whole topics over HTTP", () => {
       await refused(get("/v1/topics/describe?topic=life"), 404, /UNKNOWN_LOG/);
     });
 
-    test("rejects invalid requests and foreign pages", async () => {
+    test("rejects invalid requests", async () => {
       for (const [query, body, text] of [
         ["", { name: "bad" }, /add \?topic=NAME/],
         ["?topic=a/b", {}, /cannot be the name/],
@@ -298,8 +329,23 @@ describe("whole topics over HTTP", () => {
       ] as const) {
         await refused(post(`/v1/topics${query}`, body), 400, text);
       }
-      const init = { method: "POST", headers: { origin: "https://other.example" } };
-      await refused(fetch(`${server.httpUrl}/v1/topics/delete?topic=bad`, init), 403, /origin/);
+    });
+
+    test("needs an origin that is allowed by name", async () => {
+      const from = (origin: string, path: string, body = ""): Promise<Response> =>
+        fetch(`${server.httpUrl}${path}?topic=paged`, {
+          method: "POST",
+          headers: { origin },
+          body,
+        });
+      const other = "https://other.example";
+      for (const path of ["/v1/topics", "/v1/topics/change", "/v1/topics/delete"]) {
+        const refusal = from(other, path);
+        await refused(refusal, 403, /\* does not cover/);
+        assert.equal((await refusal).headers.get("access-control-allow-origin"), other);
+        await ok(from(NAMED, path, path.endsWith("change") ? '{"partitions":2}' : ""));
+        if (path === "/v1/topics") await ok(from(other, "/v1/records", '{"value":"x"}'));
+      }
     });
   });
 });
