@@ -177,13 +177,17 @@ export class Coordinator {
     return names;
   }
 
-  /** Writes the whole table to the end of the log, so that the groups need no old segment. */
-  async rewrite(): Promise<void> {
+  /**
+   * Writes the whole table to the end of the log, so that the groups need no old segment. Resolves
+   * with whether it succeeded.
+   */
+  async rewrite(): Promise<boolean> {
     const log = this.#log;
     try {
-      await log?.writeTable();
+      return (await log?.writeTable()) ?? false;
     } catch (error) {
       if (this.#log === log) this.#beginAgain(error);
+      return false;
     }
   }
 

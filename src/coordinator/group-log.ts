@@ -54,7 +54,7 @@ export class GroupLog {
   #applied = 0;
   #bytesSinceTable = 0;
   #inFlight = 0;
-  #writingTable: Promise<void> | undefined;
+  #writingTable: Promise<boolean> | undefined;
   #hasIgnored = false;
   /** After a failed append, later ones are refused, and nothing is sent again by itself. */
   #stream: AppendStream = {};
@@ -98,13 +98,16 @@ export class GroupLog {
     this.#applied = baseOffset + 1;
   }
 
-  /** Appends the whole table and deletes the entries that it has. Rejects like `append`. */
-  writeTable(): Promise<void> {
+  /**
+   * Appends the whole table and deletes the entries that it has. Resolves with whether they were deleted;
+   * otherwise, the next table deletes them. Rejects like `append`.
+   */
+  writeTable(): Promise<boolean> {
     this.#writingTable ??= this.#writeTable().finally(() => (this.#writingTable = undefined));
     return this.#writingTable;
   }
 
-  async #writeTable(): Promise<void> {
+  async #writeTable(): Promise<boolean> {
     this.#bytesSinceTable = 0;
     this.forgetDeletedTopics();
     // Encoding a full table in one turn takes longer than an election timeout.
@@ -122,8 +125,10 @@ export class GroupLog {
       return this.#write(encoded.subarray(at, at + limits.groupEntryBytesMax), key);
     });
     await Promise.all(writes);
-    // Otherwise, the next table deletes them.
-    await this.#options.deleteBefore(from).catch(() => undefined);
+    return this.#options.deleteBefore(from).then(
+      () => true,
+      () => false,
+    );
   }
 
   /** Offsets of a deleted topic mean nothing to a new one, which has another id. */

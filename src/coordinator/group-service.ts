@@ -39,12 +39,13 @@ export class GroupService {
     return this.#coordinator;
   }
 
-  /** See `Coordinator.rewrite`. Does nothing if this server cannot coordinate now. */
-  async rewrite(): Promise<void> {
+  /** See `Coordinator.rewrite`. Resolves with false if this server cannot coordinate now. */
+  async rewrite(): Promise<boolean> {
     try {
-      await this.#access.use(({ coordinator }) => coordinator.rewrite());
+      return await this.#access.use(({ coordinator }) => coordinator.rewrite());
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
+      return false;
     }
   }
 

@@ -63,8 +63,11 @@ export interface ReplicaTiming {
 export interface TotalRetentionOptions {
   /** The size of all segments; 0: no limit. */
   readonly bytesMax: number;
-  /** Writes the state of consumer groups to the end of the log, and removes their older records. Never rejects. */
-  readonly rewriteGroups: () => Promise<void>;
+  /**
+   * Writes the state of consumer groups to the end of the log, and removes their older records. Resolves
+   * with whether it succeeded, and never rejects.
+   */
+  readonly rewriteGroups: () => Promise<boolean>;
 }
 
 export interface ReplicaOptions {

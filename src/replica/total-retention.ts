@@ -48,15 +48,15 @@ export class TotalRetention {
     const { bytesMax } = this.#options;
     const cut = await log.planTotalCut({ bytesMax, cutIndex: this.#cutIndex });
     if (cut === undefined) return;
-    if (cut.removals !== undefined) await this.#carryOut(cut, cut.removals);
-    else {
+    if (cut.removals === undefined) {
       const reason = `the side file of the segment at index ${cut.index} is damaged: a later segment is used`;
       observer.log("warn", "replica.retention-failed", { code: "DATA_LOSS", reason });
-    }
+    } else if (!(await this.#carryOut(cut, cut.removals))) return;
     this.#cutIndex = cut.index;
   }
 
-  async #carryOut(cut: TotalCut, removals: readonly Removal[]): Promise<void> {
+  /** Resolves with false if the rewrite of the groups failed, so that they still hold old segments. */
+  async #carryOut(cut: TotalCut, removals: readonly Removal[]): Promise<boolean> {
     const { log, appends } = this.#deps;
     const { sizeBytes } = log;
     const deleted: Deleted[] = [];
@@ -67,12 +67,14 @@ export class TotalRetention {
         await appends.propose({ kind: "removal", payload: encodeRemovals(part) }, {});
         deleted.push(...ranges);
       }
-      if (cut.hasGroups && this.#isGroupStateSmall) await this.#options.rewriteGroups();
+      const needsRewrite = cut.hasGroups && this.#isGroupStateSmall;
+      const isComplete = !needsRewrite || (await this.#options.rewriteGroups());
       await log.findTopicFront();
       const from = log.control.logStart.offset;
       await this.#startAt(cut);
       if (cut.offset > from)
         deleted.push({ topic: DEFAULT_TOPIC, partition: 0, from, to: cut.offset });
+      return isComplete;
     } finally {
       this.#report(deleted, cut, sizeBytes);
     }

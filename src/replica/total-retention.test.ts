@@ -1,0 +1,26 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { silentObserver } from "../base/index.ts";
+import { TotalRetention } from "./total-retention.ts";
+import type { TotalRetentionDeps } from "./total-retention.ts";
+
+test("a failed rewrite of the groups is repeated until it succeeds", async () => {
+  const cut = { index: 7, offset: 0, appendedAt: 0, removals: [], hasGroups: true };
+  const logStart = { index: 0, offset: 0 };
+  const log = {
+    planTotalCut: ({ cutIndex }: { cutIndex: number }) =>
+      Promise.resolve(cutIndex < cut.index ? cut : undefined),
+    committedTopics: { table: { named: () => undefined } },
+    control: { logStart },
+    findTopicFront: () => Promise.resolve(),
+    logStartAt: () => logStart,
+  };
+  const deps = { log, appends: { isLeading: true }, observer: silentObserver };
+  let rewrites = 0;
+  const retention = new TotalRetention(deps as unknown as TotalRetentionDeps, {
+    bytesMax: 1,
+    rewriteGroups: () => Promise.resolve(++rewrites === 3),
+  });
+  for (let pass = 0; pass < 5; pass++) await retention.pass();
+  assert.equal(rewrites, 3);
+});
