@@ -1,9 +1,17 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { beginCli, runCli, startServer } from "../../test/support/server.ts";
-import { encodeBatch, ProglogError } from "../base/index.ts";
+import {
+  BATCH_CODEC,
+  BATCH_OVERHEAD_BYTES,
+  encodeBatch,
+  ProglogError,
+  replaceRecords,
+} from "../base/index.ts";
 import { connect } from "../client/index.ts";
 import { FakeLogServer } from "../client/testing/fake-log-server.ts";
+import { oversizedBatch } from "./copied-record.ts";
+import * as limits from "./limits.ts";
 
 async function valuesAt(address: string): Promise<string[]> {
   await using client = connect(address);
@@ -219,4 +227,37 @@ test("the same log as source and target is an error", { timeout: 30_000 }, async
   assert.equal(code, 1);
   assert.match(stderr, /--from and --to are the same log/);
   assert.equal(commitLog.highWatermark, 1);
+});
+
+test("a failed append before an oversized record is an error", async () => {
+  await using from = await FakeLogServer.start();
+  await using to = await FakeLogServer.start();
+  const batch = oversizedBatch({ value: new Uint8Array(limits.recordBytesMax + 1) }, "it");
+  assert.ok(batch !== undefined);
+  from.add("a");
+  from.addBatch(batch);
+  to.onBatch = (each) => {
+    each.fail(new ProglogError("PERMISSION_DENIED", "not any more"));
+  };
+  const args = ["mirror", "--from", from.address, "--to", to.address, "--until-end"];
+  const { code, stderr } = await runCli(args);
+  assert.equal(code, 1);
+  assert.match(stderr, /not any more/);
+});
+
+test("mirror fails at offsets without a record, at the end and between records", async () => {
+  await using from = await FakeLogServer.start();
+  await using to = await FakeLogServer.start();
+  const batch = encodeBatch([{ value: Buffer.from("a") }], { nowMs: 1_000 });
+  // The last offset delta.
+  new DataView(batch.buffer, batch.byteOffset).setInt32(23, 2);
+  from.addBatch(replaceRecords(batch, batch.subarray(BATCH_OVERHEAD_BYTES), BATCH_CODEC.none));
+  const args = ["mirror", "--from", from.address, "--to", to.address];
+  for (const mode of [["--until-end"], ["--until-end"], []]) {
+    const { code, stderr } = await runCli([...args, ...mode]);
+    assert.equal(code, 1);
+    assert.match(stderr, /no record at offset 1, and mirror cannot copy a gap/);
+    from.add("b");
+  }
+  assert.deepEqual(to.values, ["a"]);
 });

@@ -1,5 +1,11 @@
 /** What commands need to know of a topic before they read, write or copy it. */
-import { checkNewTopicSettings, DEFAULT_TOPIC, GROUPS_TOPIC, ProglogError } from "../base/index.ts";
+import {
+  checkNewTopicSettings,
+  DEFAULT_TOPIC,
+  GROUPS_TOPIC,
+  hasAppendTimes,
+  ProglogError,
+} from "../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../base/index.ts";
 import type { Client, Topic } from "../client/index.ts";
 import { namesInWords } from "./output/names.ts";
@@ -130,6 +136,16 @@ export function noticeOfSettings(context: Context, original: TopicShape, copy: T
   const others = [...names].filter((name) => original.settings[name] !== copy.settings[name]);
   if (others.length === 0) return;
   const text = `the target ${copy.name} keeps its own settings, which differ from the original in ${others.sort().join(", ")}`;
+  notice(context, text);
+}
+
+/** For the target of a copy. */
+export function noticeOfAppendTimes(
+  context: Context,
+  { name, settings }: Pick<TopicShape, "name" | "settings">,
+): void {
+  if (!hasAppendTimes(settings)) return;
+  const text = `the target ${name} has message.timestamp.type=LogAppendTime, so records get the time of the copy: set CreateTime there to keep their times`;
   notice(context, text);
 }
 

@@ -17,7 +17,12 @@ import { TopicMirror } from "../mirror/topic-mirror.ts";
 import { counted } from "../output/counted.ts";
 import type { Context, Run } from "../run.ts";
 import { addTlsOptions } from "../tls-options.ts";
-import { noticeOfOtherTopics, partitionsInWords } from "../topic-shape.ts";
+import {
+  findTopic,
+  noticeOfAppendTimes,
+  noticeOfOtherTopics,
+  partitionsInWords,
+} from "../topic-shape.ts";
 
 interface MirrorOptions extends ConnectionOptions, PartitionsChoice {
   readonly from: string;
@@ -94,10 +99,11 @@ async function mirror(context: Context, options: MirrorOptions): Promise<undefin
 }
 
 async function mirrorPartition(
-  { signal, json, terminal }: Context,
+  context: Context,
   { original, mirrored }: Clusters,
   options: MirrorOptions,
 ): Promise<PartitionMirror> {
+  const { signal, json, terminal } = context;
   const { topic = DEFAULT_TOPIC, shift: [shift = 0, ...others] = [], untilEnd = false } = options;
   if (others.length > 0) {
     throw new ProglogError("INVALID_ARGUMENT", "--shift has several offsets, for one partition");
@@ -107,6 +113,11 @@ async function mirrorPartition(
   const source = topicOf(original, choice);
   // The partition of a new topic is 0, so others must be created before.
   const target = topicOf(mirrored, choice, partition === 0);
+  if (topic !== DEFAULT_TOPIC) {
+    // The copy itself reports the error, if it has one too.
+    const found = await findTopic(mirrored, topic, signal).catch(() => undefined);
+    if (found !== undefined) noticeOfAppendTimes(context, found);
+  }
   const copy = new PartitionMirror(
     { source, target, shift, shiftFlag: String },
     options.name ?? producerNameOf({ topic, partition }),

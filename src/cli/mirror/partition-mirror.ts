@@ -47,8 +47,8 @@ export class PartitionMirror {
       producer.expectOffset(this.next - this.pair.shift);
       onStart?.(this.next);
       await this.#send(producer, follow, stop).catch((error: unknown) => {
-        // Closing the producer reports why the copy failed.
-        if (!stop.signal.aborted) throw error;
+        // If a failed append has cancelled the read, closing the producer reports it.
+        if (!stop.signal.aborted || ProglogError.from(error).code !== "CANCELLED") explained(error);
       });
     } finally {
       signal.removeEventListener("abort", end);
@@ -60,8 +60,13 @@ export class PartitionMirror {
     const { source, target, shift } = this.pair;
     const { signal } = stop;
     const consistency = follow ? "stale" : "linearizable";
-    for await (const record of source.records({ from: this.next, follow, signal, consistency })) {
+    // Only the end shows offsets without a record after the last one.
+    const end = follow ? 0 : (await source.offsets({ consistency, signal })).next;
+    let expected = this.next;
+    for await (const record of source.records({ from: expected, follow, signal, consistency })) {
       const { offset } = record;
+      if (offset > expected) throw gapAt(expected);
+      expected = offset + 1;
       const copied = toAppend(record);
       const batch = oversizedBatch(copied, `the record at offset ${offset}`);
       if (batch === undefined) {
@@ -73,12 +78,21 @@ export class PartitionMirror {
         continue;
       }
       // A producer rejects such a record. The expected offset keeps it from being copied twice.
-      await producer.flush().catch(explained);
-      await target.produceBatch(batch, offset - shift, signal).catch(explained);
+      await producer.flush();
+      await target.produceBatch(batch, offset - shift, signal);
       this.next = offset + 1;
       producer.expectOffset(this.next - shift);
     }
+    if (expected < end) throw gapAt(expected);
   }
+}
+
+/** A producer gives records consecutive offsets, so all later ones would be misplaced. */
+function gapAt(offset: number): ProglogError {
+  return new ProglogError(
+    "OFFSET_MISMATCH",
+    `the log has no record at offset ${offset}, and mirror cannot copy a gap: log export and log import copy the records to new offsets`,
+  );
 }
 
 /** Each partition has its own name, because a producer ends the earlier one of its name. */

@@ -67,7 +67,8 @@ test("mirror creates the topic with its partitions and settings, and resumes eac
   await put(from, 1, "d");
   await put(from, 2, "e");
   const second = await runCli([...args, "--until-end", "--json"]);
-  assert.equal(second.stderr, "");
+  assert.match(first.stderr, /records get the time of the copy/);
+  assert.match(second.stderr, /^\{"warning":".*records get the time of the copy.*\n$/);
   assert.deepEqual(JSON.parse(second.stdout), {
     from: 1,
     next: 1,

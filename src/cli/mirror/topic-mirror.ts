@@ -12,6 +12,7 @@ import {
   currentTopic,
   currentTopicIfAny,
   findTopic,
+  noticeOfAppendTimes,
   noticeOfSettings,
   partitionsInWords,
   shapeOf,
@@ -105,6 +106,7 @@ export class TopicMirror {
       notice(this.#context, text);
     }
     noticeOfSettings(this.#context, shapeOf(source), shapeOf(target));
+    noticeOfAppendTimes(this.#context, target);
   }
 
   /** Names the shifts of all partitions at once, before anything is created. */
@@ -131,6 +133,7 @@ export class TopicMirror {
     const { signal } = this.#context;
     try {
       await this.#options.mirrored.createTopic(name, { partitions, settings, signal });
+      noticeOfAppendTimes(this.#context, { name, settings });
     } catch (caught) {
       if (ProglogError.from(caught).code !== "PERMISSION_DENIED") throw caught;
       if (partitions > 1) {
