@@ -65,13 +65,14 @@ test("commands that destroy say where, and refuse an offset for several partitio
   assert.match(created.stderr, /flush\.ms is stored, and has no effect/);
   await run("produce --topic orders --partition 0");
   const first = await run("cluster delete-before 1 -t orders");
-  assert.match(first.stdout, /^orders, partition 0: records below 1 are deleted \(offset 0\)/);
+  assert.equal(first.stdout, "records below 1 are deleted; the lowest offset is 1\n");
+  assert.match(first.stderr, /orders, partition 0: deleted offset 0\n/);
   assert.match(first.stderr, /orders has 2 partitions.* partition 0/);
   const named = await run("cluster delete-before 3 -t orders -p 0 --json");
   const deleted = { topic: "orders", partition: 0, from: 1, to: 3, lowest: 3 };
   assert.deepEqual([JSON.parse(named.stdout), named.stderr], [deleted, ""]);
   assert.match(
-    (await run("cluster delete-before 2 -t orders -p 0")).stdout,
+    (await run("cluster delete-before 2 -t orders -p 0")).stderr,
     /was no record below 2/,
   );
   for (const command of ["delete-before 4", "erase 3"]) {

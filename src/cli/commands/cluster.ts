@@ -115,9 +115,13 @@ export function define(command: Command, run: Run): void {
       const { topic, partition, lowest: former } = await findPartition(context, options);
       const { lowest } = await client.ask("DeleteBefore", { offset, partition });
       const from = former === undefined ? undefined : Math.min(former, offset);
-      const deleted = `${deletedInWords(from, offset)}; the lowest offset is ${lowest}`;
-      if (context.json) context.out.json({ topic, partition, from, to: offset, lowest });
-      else context.out.line(`${topic}, partition ${partition}: ${deleted}`);
+      if (context.json) {
+        context.out.json({ topic, partition, from, to: offset, lowest });
+        return;
+      }
+      // Scripts read this line, so the details go to standard error.
+      context.out.line(`records below ${word} are deleted; the lowest offset is ${lowest}`);
+      context.terminal.say(`${topic}, partition ${partition}: ${deletedInWords(from, offset)}`);
     },
   ).argument("<offset>", "first offset to keep", wholeNumber(0));
   addPartitionOptions(deleteBefore);
@@ -207,8 +211,7 @@ function storageLine(storage: NonNullable<ClusterStatus["storage"]>): string {
 /** `from` is undefined if the former lowest offset is not known. */
 function deletedInWords(from: number | undefined, to: number): string {
   if (from === to) return `there was no record below ${to}`;
-  const range = from === undefined ? "" : ` (${rangeInWords(from, to)})`;
-  return `records below ${to} are deleted${range}`;
+  return `deleted ${from === undefined ? `the records below ${to}` : rangeInWords(from, to)}`;
 }
 
 function rangeInWords(from: number, to: number): string {
