@@ -46,18 +46,19 @@ export function oversizedBatch(record: RecordInput, place: string): Uint8Array |
 /** Within a JSON string, the quotes would be escaped. */
 const PARTITION_FIELD = Buffer.from(',"partition":');
 
-/** Says once that the JSON lines of `consume --partition all` do not return to their partitions. */
-export function watchOrigins(context: Context): (line: Uint8Array, place: string) => void {
+/** Says once that the JSON lines of `consume --partition all` do not return to their partitions. True for such a line. */
+export function watchOrigins(context: Context): (line: Uint8Array, place: string) => boolean {
   const warn = noticeOnce(context);
   return (line, place) => {
     const bytes = Buffer.from(line.buffer, line.byteOffset, line.length);
     const at = bytes.indexOf(PARTITION_FIELD);
-    if (at < 0) return;
+    if (at < 0) return false;
     // A header of this name is followed by a string or null.
     const start = at + PARTITION_FIELD.length;
-    if (!/^\d/.test(bytes.toString("latin1", start, start + 1))) return;
+    if (!/^\d/.test(bytes.toString("latin1", start, start + 1))) return false;
     warn(
       `${place}: "topic" and "partition" of records are ignored; mirror, and log export with log import, keep the partitions`,
     );
+    return true;
   };
 }

@@ -91,7 +91,7 @@ test("every reader gets large batches and oversized records", async (t) => {
   expected[2] = digestOf({ value: null });
   assert.deepEqual(await digestsOf(client.topic("t").records()), expected);
   await server.close();
-  assert.match(await output(["log", "verify", dataDir]), /^whole/);
+  assert.match(await output(["log", "verify", dataDir]), /^whole/m);
   const dumped = linesOf(await output(["log", "dump", "--records", dataDir]))
     .flatMap((line) => (JSON.parse(line) as { parts?: { records: unknown[] }[] }).parts ?? [])
     .flatMap(({ records }) => records);

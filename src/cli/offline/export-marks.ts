@@ -6,6 +6,8 @@
  *     {"export":"partition","topic":"orders","partition":0,"first_offset":0}  before the records of each partition
  *     {"export":"end"}                                                        its absence shows a truncated file
  *
+ * The end has `"damaged":true` if the export left out records that it could not read.
+ *
  * A mark is neither a record nor a batch, so release 0.2.0 rejects such an export at its first line.
  */
 import {
@@ -17,7 +19,12 @@ import {
 import type { TopicPartition, TopicSettings } from "../../base/index.ts";
 import type { TopicShape } from "../topic-shape.ts";
 
-export type Mark = TopicMark | PartitionMark | { readonly export: "end" };
+export type Mark = TopicMark | PartitionMark | EndMark;
+
+export interface EndMark {
+  readonly export: "end";
+  readonly damaged?: boolean;
+}
 
 export interface TopicMark extends TopicShape {
   readonly export: "topic";
@@ -48,8 +55,8 @@ export function readMark(line: Uint8Array, place: string): Mark {
 
 function markOf(fields: Readonly<Record<string, unknown>>): Mark {
   const { export: kind, name, partitions, settings, topic, partition } = fields;
-  const { first_offset: firstOffset } = fields;
-  if (kind === "end") return { export: kind };
+  const { first_offset: firstOffset, damaged } = fields;
+  if (kind === "end") return { export: kind, damaged: damaged === true };
   if (kind === "topic" && typeof name === "string" && isCount(partitions) && isObject(settings)) {
     checkTopicName(name);
     checkPartitionCount(partitions);

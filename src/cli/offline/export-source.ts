@@ -10,7 +10,7 @@ import {
   replaceRecords,
   unknownTopic,
 } from "../../base/index.ts";
-import type { TopicPartition } from "../../base/index.ts";
+import type { TopicInfo, TopicPartition } from "../../base/index.ts";
 import { recordToJson } from "../../api/index.ts";
 import type { DataLog } from "../../agent/index.ts";
 import type { Client, Position } from "../../client/index.ts";
@@ -45,6 +45,8 @@ export interface ExportSource extends AsyncDisposable {
   range(of: TopicPartition, from: Position): Promise<PartitionRange>;
   /** Writes the records to standard output; resolves to their number. */
   write(range: PartitionRange): Promise<number>;
+  /** Call it after the last `write` of a topic. Throws `UNKNOWN_LOG` if the topic was deleted meanwhile. */
+  checkSame(topic: string): Promise<void>;
 }
 
 export function shapeInLog({ name, partitionCount, settings }: Topic): TopicShape {
@@ -108,6 +110,10 @@ export class DirectorySource implements ExportSource {
     return count;
   }
 
+  checkSame(): Promise<void> {
+    return Promise.resolve();
+  }
+
   /** Errors of topics do not have the end of the damage, because it is known only after a scan of the log. */
   async #withEnd(
     caught: unknown,
@@ -156,6 +162,8 @@ async function offsetOf(records: DurableRecords, from: Position): Promise<number
 export class ClusterSource implements ExportSource {
   readonly #context: Context;
   readonly #client: Client;
+  /** The id that each topic had when the export first saw it. */
+  readonly #ids = new Map<string, string>();
   /** Every error ends the export. */
   readonly isDamaged = false;
 
@@ -169,16 +177,17 @@ export class ClusterSource implements ExportSource {
     // The list is that of one server, which this call brings up to date.
     await this.#client.offsets({ consistency: "linearizable", signal });
     const topics: TopicShape[] = [];
-    for await (const topic of this.#client.topics({ signal })) topics.push(shapeOf(topic));
+    for await (const topic of this.#client.topics({ signal })) topics.push(this.#seen(topic));
     return topics;
   }
 
   async topic(name: string): Promise<TopicShape> {
-    return shapeOf(await currentTopic(this.#client, name, this.#context.signal));
+    return this.#seen(await currentTopic(this.#client, name, this.#context.signal));
   }
 
   async range({ topic, partition }: TopicPartition, position: Position): Promise<PartitionRange> {
     const { signal } = this.#context;
+    if (topic !== DEFAULT_TOPIC && !this.#ids.has(topic)) await this.topic(topic);
     const timestampMs = position instanceof Date ? position.getTime() : undefined;
     const { lowest, next, atTimestamp } = await this.#client
       .topic(topic, { partition })
@@ -200,6 +209,20 @@ export class ClusterSource implements ExportSource {
       if (out.isFull) await out.flush();
     }
     return count;
+  }
+
+  async checkSame(topic: string): Promise<void> {
+    if (topic !== DEFAULT_TOPIC) await this.topic(topic);
+  }
+
+  #seen(topic: TopicInfo): TopicShape {
+    const { name, id } = topic;
+    if ((this.#ids.get(name) ?? id) !== id) {
+      const message = `the topic "${name}" was deleted during the export, and another one has its name now: export again`;
+      throw new ProglogError("UNKNOWN_LOG", message);
+    }
+    this.#ids.set(name, id);
+    return shapeOf(topic);
   }
 
   [Symbol.asyncDispose](): Promise<void> {

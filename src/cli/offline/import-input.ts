@@ -16,7 +16,18 @@ import type { Context } from "../run.ts";
 import { beginsMark, readMark } from "./export-marks.ts";
 import type { Mark } from "./export-marks.ts";
 
+export type ImportItem = Mark | ExportedRecord;
+
+export interface ExportedRecord {
+  readonly record: RecordInput;
+  /** The offset that it had; undefined if the input does not tell it, or mixes partitions. */
+  readonly offset: number | undefined;
+}
+
 const NEWLINE = 0x0a;
+/** How `log export` and `consume` begin the line of a record, and the most bytes that this takes. */
+const OFFSET_FIELD = /^\{"offset":(\d+),/;
+const OFFSET_FIELD_BYTES = `{"offset":${Number.MAX_SAFE_INTEGER},`.length;
 
 /** Adds the name of the file to errors of the operating system. */
 export async function* readable(
@@ -38,7 +49,7 @@ export async function* jsonItems(
   chunks: AsyncIterable<Buffer>,
   name: string,
   isTopic: boolean,
-): AsyncGenerator<RecordInput | Mark> {
+): AsyncGenerator<ImportItem> {
   let takesOversized = isTopic;
   const lineBytesMax = (): number =>
     takesOversized ? limits.recordJsonCharsMax : JSON_LINE_BYTES_MAX;
@@ -54,16 +65,20 @@ export async function* jsonItems(
       continue;
     }
     const headersMax = takesOversized ? limits.readableHeadersMax : limits.recordHeadersMax;
-    watch(line, place);
+    const isMixed = watch(line, place);
     const record = readRecordLine(line, place, headersMax);
-    if (record !== undefined) yield record;
+    if (record !== undefined) yield { record, offset: isMixed ? undefined : offsetIn(line) };
   }
 }
 
+function offsetIn(line: Uint8Array): number | undefined {
+  const start = Buffer.from(line.subarray(0, OFFSET_FIELD_BYTES)).toString("latin1");
+  const digits = OFFSET_FIELD.exec(start)?.[1];
+  return digits === undefined ? undefined : Number(digits);
+}
+
 /** Reads consecutive batches, and checks each completely. */
-export async function* batchItems(
-  chunks: AsyncIterable<Buffer>,
-): AsyncGenerator<RecordInput | Mark> {
+export async function* batchItems(chunks: AsyncIterable<Buffer>): AsyncGenerator<ImportItem> {
   let rest: Buffer = Buffer.alloc(0);
   for await (const chunk of chunks) {
     rest = rest.length === 0 ? chunk : Buffer.concat([rest, chunk]);
@@ -77,7 +92,7 @@ export async function* batchItems(
       if (isCompressed(item)) validateBatchHeader(item);
       else validateBatch(item);
       const cursor = await openBatch(item);
-      while (cursor.next()) yield toAppend(cursor.record());
+      while (cursor.next()) yield { record: toAppend(cursor.record()), offset: cursor.offset };
     }
   }
   // The rest is not complete: this throws the reason.

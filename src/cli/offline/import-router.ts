@@ -2,9 +2,11 @@ import {
   ALL_PARTITIONS,
   checkNotInternal,
   DEFAULT_TOPIC,
+  hasAppendTimes,
   ProglogError,
   unknownTopic,
 } from "../../base/index.ts";
+import type { TopicSettings } from "../../base/index.ts";
 import type { PartitionsChoice } from "../client-options.ts";
 import * as limits from "../limits.ts";
 import { counted } from "../output/counted.ts";
@@ -14,13 +16,21 @@ import type { Context } from "../run.ts";
 import {
   creatable,
   DEFAULT_SHAPE,
+  noticeOfAppendTimes,
   noticeOfFirstPartition,
   noticeOfSettings,
   partitionsInWords,
 } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
-import type { Mark, PartitionMark } from "./export-marks.ts";
+import type { EndMark, Mark, PartitionMark } from "./export-marks.ts";
 import type { ImportSink, ImportTarget } from "./import-sink.ts";
+
+interface ImportChoice extends PartitionsChoice {
+  /** Set if this run continues an earlier one. */
+  readonly skip?: number;
+}
+
+const TIMESTAMP_TYPE = "message.timestamp.type";
 
 /**
  * Decides where the records of an import go. Records without marks go to one partition. Whole topics go to topics with
@@ -29,7 +39,7 @@ import type { ImportSink, ImportTarget } from "./import-sink.ts";
 export class ImportRouter {
   readonly #context: Context;
   readonly #sink: ImportSink;
-  readonly #choice: PartitionsChoice;
+  readonly #choice: ImportChoice;
   /** What the input had last. */
   #state: "nothing" | "plain" | Mark["export"] = "nothing";
   /** The topics of the export. */
@@ -40,9 +50,14 @@ export class ImportRouter {
   #missing = 0;
   readonly #begun = new Set<string>();
   readonly #renumbered = new Set<string>();
+  /** Settings that topics get at the end, because they would replace the times of the imported records. */
+  readonly #deferred = new Map<string, TopicSettings>();
   #target: ImportTarget | undefined;
+  /** The offset that the next record of the input has, unless there is a gap. */
+  #nextOffset: number | undefined;
+  #hasGaps = false;
 
-  constructor(context: Context, sink: ImportSink, choice: PartitionsChoice) {
+  constructor(context: Context, sink: ImportSink, choice: ImportChoice) {
     this.#context = context;
     this.#sink = sink;
     this.#choice = choice;
@@ -55,6 +70,17 @@ export class ImportRouter {
     throw malformed("it has a record outside of a partition");
   }
 
+  /** Call it with the former offset of each record that has a target. */
+  watchOffset(offset: number | undefined): void {
+    const expected = this.#nextOffset;
+    this.#nextOffset = offset === undefined ? undefined : offset + 1;
+    if (this.#hasGaps || offset === undefined || offset <= (expected ?? offset)) return;
+    this.#hasGaps = true;
+    const where = `offset ${expected} for ${this.#target?.topic}, partition ${this.#target?.partition}`;
+    const text = `the input has no record at ${where}: this gap and all others are closed, so later records get other offsets`;
+    notice(this.#context, text);
+  }
+
   async take(mark: Mark): Promise<void> {
     if (this.#state === "plain" || this.#state === "end") {
       throw malformed("it has several exports; import them one by one");
@@ -64,8 +90,7 @@ export class ImportRouter {
     } else {
       if (this.#state === "topic") await this.#prepare();
       if (mark.export === "partition") await this.#beginPartition(mark);
-      else if (this.#missing > 0)
-        throw malformed(`it lacks ${counted(this.#missing, "partition")}`);
+      else await this.#complete(mark);
     }
     this.#state = mark.export;
   }
@@ -75,10 +100,20 @@ export class ImportRouter {
     if (this.#state === "topic" || this.#state === "partition") {
       throw malformed("its last line is missing, so the export failed or the file is truncated");
     }
+    if (this.#state === "nothing") {
+      if (this.#choice.partition === ALL_PARTITIONS) throw malformed("it is empty");
+      notice(this.#context, "the input has no records");
+    }
     if (this.#renumbered.size === 0) return;
     const names = namesInWords([...this.#renumbered]);
     const text = `offsets are not kept in ${names}: in the export, partitions begin above 0, at their first_offset`;
     notice(this.#context, text);
+  }
+
+  async #complete({ damaged = false }: EndMark): Promise<void> {
+    if (this.#missing > 0) throw malformed(`it lacks ${counted(this.#missing, "partition")}`);
+    if (damaged) notice(this.#context, "the export lacks records: its data directory was damaged");
+    for (const [name, settings] of this.#deferred) await this.#sink.change(name, settings);
   }
 
   async #beginPlain(): Promise<void> {
@@ -91,7 +126,10 @@ export class ImportRouter {
     if (partition === undefined && topic !== DEFAULT_TOPIC) {
       const found = await this.#sink.topic(topic);
       const remedy = "choose one with --partition, or use proglog produce --partition all";
-      if (found !== undefined) noticeOfFirstPartition(this.#context, found, remedy);
+      if (found !== undefined) {
+        noticeOfFirstPartition(this.#context, found, remedy);
+        noticeOfAppendTimes(this.#context, found);
+      }
     }
     this.#target = { topic, partition: partition ?? 0, create: topic !== DEFAULT_TOPIC };
     await this.#sink.begin(this.#target);
@@ -134,14 +172,35 @@ export class ImportRouter {
       this.#names.set(original.name, name);
       const found = name === DEFAULT_TOPIC ? DEFAULT_SHAPE : await this.#sink.topic(name);
       if (found === undefined) missing.push({ name, partitions, settings });
-      else if (found.partitions === partitions) noticeOfSettings(this.#context, original, found);
+      else if (found.partitions === partitions) this.#useExisting(original, found);
       else throw otherCount(found, partitions);
     }
-    for (const topic of missing) await this.#sink.create(creatable(this.#context, topic));
+    for (const topic of missing)
+      await this.#sink.create(this.#defer(creatable(this.#context, topic)));
     const { json, terminal } = this.#context;
     for (const { name, partitions } of json ? [] : chosen) {
       terminal.say(`importing ${this.#names.get(name) ?? name}: ${partitionsInWords(partitions)}`);
     }
+  }
+
+  #useExisting(original: TopicShape, found: TopicShape): void {
+    const { name, partitions, settings } = found;
+    // An earlier run has created the topic, and ended before it set what it had deferred.
+    const isUnfinished =
+      this.#choice.skip !== undefined &&
+      settings[TIMESTAMP_TYPE] === undefined &&
+      Object.entries(settings).every(([key, value]) => original.settings[key] === value);
+    const wanted = { name, partitions, settings: original.settings };
+    noticeOfSettings(this.#context, isUnfinished ? this.#defer(wanted) : wanted, found);
+    noticeOfAppendTimes(this.#context, found);
+  }
+
+  /** The topic as it is during the import. */
+  #defer(topic: TopicShape): TopicShape {
+    if (!hasAppendTimes(topic.settings)) return topic;
+    const { [TIMESTAMP_TYPE]: type = "", ...settings } = topic.settings;
+    this.#deferred.set(topic.name, { [TIMESTAMP_TYPE]: type });
+    return { name: topic.name, partitions: topic.partitions, settings };
   }
 
   async #beginPartition({ topic, partition, firstOffset }: PartitionMark): Promise<void> {
@@ -151,6 +210,7 @@ export class ImportRouter {
     }
     this.#begun.add(key);
     this.#missing -= 1;
+    this.#nextOffset = firstOffset;
     const name = this.#names.get(topic);
     this.#target = name === undefined ? undefined : { topic: name, partition, create: false };
     if (this.#target === undefined) return;

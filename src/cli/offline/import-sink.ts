@@ -2,7 +2,7 @@
 import { startReplica } from "../../agent/index.ts";
 import type { DataLog } from "../../agent/index.ts";
 import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, ProglogError } from "../../base/index.ts";
-import type { RecordInput, TopicPartition } from "../../base/index.ts";
+import type { RecordInput, TopicPartition, TopicSettings } from "../../base/index.ts";
 import type { Client, Producer } from "../../client/index.ts";
 import { currentTopicIfAny, endOf, findTopic, shapeOf } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
@@ -19,6 +19,8 @@ export interface ImportSink {
   /** Not for `default`. Undefined if it does not exist. */
   topic(name: string): Promise<TopicShape | undefined>;
   create(topic: TopicShape): Promise<void>;
+  /** Makes the records so far durable, and then changes these settings. */
+  change(name: string, settings: TopicSettings): Promise<void>;
   /** Makes the records so far durable. The next ones go to `target`. */
   begin(target: ImportTarget): Promise<void>;
   /** Resolves when there is room for the next one. */
@@ -54,6 +56,11 @@ export class ClusterSink implements ImportSink {
 
   async create({ name, partitions, settings }: TopicShape): Promise<void> {
     await this.#client.createTopic(name, { partitions, settings, signal: this.#signal });
+  }
+
+  async change(name: string, settings: TopicSettings): Promise<void> {
+    await this.#producer?.flush();
+    await this.#client.changeTopic(name, { settings, signal: this.#signal });
   }
 
   async begin(target: ImportTarget): Promise<void> {
@@ -127,6 +134,11 @@ export class DirectorySink implements ImportSink, AsyncDisposable {
 
   create({ name, partitions, settings }: TopicShape): Promise<void> {
     return this.#replica.changeTopic({ kind: "create", name, partitions, settings });
+  }
+
+  async change(name: string, settings: TopicSettings): Promise<void> {
+    await this.finish();
+    await this.#replica.changeTopic({ kind: "set", name, settings });
   }
 
   async begin(target: ImportTarget): Promise<void> {

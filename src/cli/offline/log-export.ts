@@ -31,6 +31,7 @@ export async function exportLog(
   if (topics === undefined) {
     const of = { topic, partition: typeof partition === "number" ? partition : 0 };
     await source.write(await source.range(of, from));
+    await source.checkSame(topic);
   } else {
     await writeTopics(context, source, topics, from);
   }
@@ -60,10 +61,16 @@ async function openSource(
 async function wholeTopics(
   context: Context,
   source: ExportSource,
-  { allTopics = false, topic, partition }: ExportOptions,
+  { allTopics = false, address, topic, partition }: ExportOptions,
 ): Promise<TopicShape[] | undefined> {
   if (allTopics) {
     const topics = await source.topics();
+    if (address !== undefined) {
+      notice(
+        context,
+        "exporting the topics that this client may use: an access list can hide others",
+      );
+    }
     const others = topics.filter(({ name }) => name !== GROUPS_TOPIC);
     if (others.length < topics.length) {
       const text = `${GROUPS_TOPIC} is left out: the offsets of consumer groups are valid only in their cluster`;
@@ -106,8 +113,9 @@ async function writeTopics(
       await write({ export: "partition", topic, partition, firstOffset: range.from });
       records += await source.write(range);
     }
+    await source.checkSame(topic);
     const what = `${partitionsInWords(partitions)}, ${counted(records, "record")}`;
     if (!json) terminal.say(`exported ${topic}: ${what}`);
   }
-  await write({ export: "end" });
+  await write(source.isDamaged ? { export: "end", damaged: true } : { export: "end" });
 }

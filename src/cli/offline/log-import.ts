@@ -1,7 +1,6 @@
 import { createReadStream } from "node:fs";
 import { addAbortSignal } from "node:stream";
 import { DEFAULT_TOPIC, ProglogError, unknownPartition } from "../../base/index.ts";
-import type { RecordInput } from "../../base/index.ts";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { oversizedBatch } from "../copied-record.ts";
@@ -9,9 +8,9 @@ import { counted } from "../output/counted.ts";
 import type { Context } from "../run.ts";
 import { typedPath } from "../user-input.ts";
 import { openOffline } from "./data-directory.ts";
-import type { Mark } from "./export-marks.ts";
 import type { ExportFormat } from "./export-source.ts";
 import { batchItems, jsonItems, readable } from "./import-input.ts";
+import type { ImportItem } from "./import-input.ts";
 import { ImportRouter } from "./import-router.ts";
 import { ClusterSink, DirectorySink } from "./import-sink.ts";
 import type { ImportSink } from "./import-sink.ts";
@@ -60,7 +59,7 @@ export async function importLog(
 /** Sends all records. Prints how many were appended even after an error, so that they are not imported twice. */
 async function sendAll(
   context: Context,
-  items: AsyncIterable<RecordInput | Mark>,
+  items: AsyncIterable<ImportItem>,
   sink: ImportSink,
   options: ImportOptions,
 ): Promise<void> {
@@ -78,11 +77,13 @@ async function sendAll(
       }
       const target = await router.target();
       if (target === undefined) continue;
+      const { record, offset } = item;
+      router.watchOffset(offset);
       read += 1;
       if (read <= skip) continue;
       const place = `record ${read} of the input`;
-      const batch = target.topic === DEFAULT_TOPIC ? undefined : oversizedBatch(item, place);
-      await (batch === undefined ? sink.send(item) : sink.sendBatch(batch));
+      const batch = target.topic === DEFAULT_TOPIC ? undefined : oversizedBatch(record, place);
+      await (batch === undefined ? sink.send(record) : sink.sendBatch(batch));
       sent += 1;
       progress.show(() => `${sent} records`);
     }

@@ -116,6 +116,12 @@ test("verify names the topics with lost records, and export continues after them
   const offsets = linesOf(partly.stdout).map(({ offset }) => offset);
   assert.deepEqual(offsets.slice(0, 4), [2, 3, 4, 7]);
   assert.equal(offsets.length, RECORDS - 4);
+
+  const whole = await runCli(["log", "export", dataDir, "-t", "orders", "-p", "all"]);
+  assert.deepEqual(linesOf(whole.stdout).at(-1), { export: "end", damaged: true });
+  const into = ["log", "import", "--data-dir", `${dataDir}-copy`];
+  const { stderr } = await runCli(into, { input: whole.stdout });
+  assert.match(stderr, /no record at offset 5 for orders[^]*the export lacks records/);
 });
 
 test("import creates a missing topic, and appends to an existing one", async (t) => {

@@ -52,11 +52,12 @@ export async function verify(context: Context, directory: string): Promise<numbe
     const extent = `${segmentCount} segments, ${sizeBytes} bytes, ${nextOffset - lowestOffset} offsets`;
     const where = nextOffset > lowestOffset ? ` (${lowestOffset} to ${nextOffset - 1})` : "";
     const { entries, lastIndex, lastTerm, topics, partitions, records } = content;
-    const of = topics > 1 ? " in default" : "";
-    out.line(`${isWhole ? "whole" : "DAMAGED"}: ${extent}${where}${of}`);
+    const of = topics > 1 ? "; the offsets below are those of default" : "";
     out.line(`entries: ${entries}, last term ${lastTerm}, last index ${lastIndex}`);
     const all = `${counted(partitions, "partition")}, ${counted(records, "record")}`;
-    out.line(`topics: ${topics} including default, with ${all}`);
+    out.line(`topics: ${topics} including default, with ${all}${of}`);
+    // Scripts take the last line for the verdict, and parse it.
+    out.line(`${isWhole ? "whole" : "DAMAGED"}: ${extent}${where}`);
   }
   return isWhole ? EXIT.done : EXIT.failed;
 }

@@ -66,7 +66,7 @@ test("verify reports an undamaged log as whole, and does not change it", async (
   const before = await exported(dataDir);
   const plain = await runCli(["log", "verify", dataDir]);
   assert.equal(plain.code, 0, plain.stderr);
-  assert.match(plain.stdout, /^whole: \d+ segments, \d+ bytes, 30 offsets \(0 to 29\)\nentries: /);
+  assert.match(plain.stdout, /\nwhole: \d+ segments, \d+ bytes, 30 offsets \(0 to 29\)\n$/);
   const [json] = linesOf((await runCli(["log", "verify", dataDir, "--json"])).stdout);
   assert.ok(Number(json?.["segment_count"]) > 1);
   assert.deepEqual(json?.["damage"], []);
@@ -78,12 +78,12 @@ test("verify prints the file, bytes and offsets of damage; dump and export conti
   const { path, position } = await damage(dataDir);
   const { code, stdout } = await runCli(["log", "verify", dataDir]);
   assert.equal(code, 1);
-  const [told = "", last = ""] = stdout.split("\n");
+  const [told = ""] = stdout.split("\n");
   const [, file, from, to, first, lastLost] =
     /^(.*): bytes (\d+) to (\d+) are damaged: offsets (\d+) to (\d+) are lost$/.exec(told) ?? [];
   assert.equal(file, path);
   assert.ok(Number(from) <= position && position < Number(to));
-  assert.match(last, /^DAMAGED: /);
+  assert.match(stdout, /\nDAMAGED: .*\n$/);
   const lost = Number(lastLost) - Number(first) + 1;
 
   const partly = await runCli(["log", "export", dataDir]);

@@ -1,7 +1,7 @@
 /** `proglog log export` and `log import` with whole topics. */
 import assert from "node:assert/strict";
 import { join } from "node:path";
-import { PassThrough } from "node:stream";
+import { PassThrough, Writable } from "node:stream";
 import { buffer } from "node:stream/consumers";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
@@ -9,6 +9,7 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { runCli, startServer } from "../../../test/support/server.ts";
 import type { CliResult } from "../../../test/support/server.ts";
 import { readRecordLine } from "../../api/index.ts";
+import { connect } from "../../client/index.ts";
 import { openLog } from "../../embedded/index.ts";
 import { main } from "../program.ts";
 
@@ -66,11 +67,12 @@ test("verify counts the entries and records of all topics", async (t) => {
   const dumped = (await runCli(["log", "dump", dataDir])).stdout.trimEnd().split("\n");
   assert.equal(entries, dumped.length);
   assert.ok(dumped.at(-1)?.startsWith(`{"index":${index},"term":${term},`));
-  const [verdict = "", ...rest] = (await runCli(["log", "verify", dataDir])).stdout.split("\n");
-  assert.match(verdict, /^whole: .* 1 offsets \(0 to 0\) in default$/);
+  const rest = (await runCli(["log", "verify", dataDir])).stdout.split("\n");
+  const [verdict = ""] = rest.splice(-2, 1);
+  assert.match(verdict, /^whole: .* 1 offsets \(0 to 0\)$/);
   assert.deepEqual(rest, [
     `entries: ${entries}, last term ${term}, last index ${index}`,
-    "topics: 3 including default, with 6 partitions, 5 records",
+    "topics: 3 including default, with 6 partitions, 5 records; the offsets below are those of default",
     "",
   ]);
 });
@@ -197,4 +199,60 @@ test("a misspelt setting that release 0.2.0 has stored does not prevent the impo
   assert.equal(code, 0, stderr);
   assert.match(stderr, /the copy of orders lacks a setting: .*"retention_ms"/);
   assert.equal(await exported(copy, "-t", "orders"), one.replace(/"retention.ms":"\d+",/, ""));
+});
+
+test("a topic with LogAppendTime keeps the times of its records, also with --skip", async (t) => {
+  const one = (await exported(await makeLog(t), "-t", "orders"))
+    .replace('"settings":{', '"settings":{"message.timestamp.type":"LogAppendTime",')
+    .replaceAll(/"timestamp_ms":\d+/g, '"timestamp_ms":1000');
+  const at = ["-a", (await startServer(t)).rpcAddress];
+  assert.equal((await imported(one, ...at)).code, 0);
+  assert.equal(await exported(...at, "-t", "orders"), one);
+  assert.match((await imported(one, ...at)).stderr, /records get the time of the copy/);
+  const copy = newDirectory(t);
+  await imported(one.split("\n").slice(0, 6).join("\n"), "--data-dir", copy);
+  assert.doesNotMatch((await imported(one, "--data-dir", copy, "--skip", "2")).stderr, /target/);
+  assert.equal(await exported(copy, "-t", "orders"), one);
+});
+
+test("an import says once that it closes gaps, and that its input is empty", async (t) => {
+  const to = ["--data-dir", newDirectory(t)];
+  const input = [3, 4, 6, 9].map((offset) => `{"offset":${offset},"value":"a"}\n`).join("");
+  const { stderr } = await imported(input, ...to);
+  assert.deepEqual(stderr.match(/no record at offset \d+/g), ["no record at offset 5"]);
+  const empty = await imported("", ...to);
+  assert.equal(empty.code, 0);
+  assert.match(empty.stderr, /the input has no records/);
+  const whole = await imported("", ...to, "-p", "all");
+  assert.equal(whole.code, 1);
+  assert.match(whole.stderr, /it is empty/);
+});
+
+test("a live export fails without an end if a topic is created again", async (t) => {
+  const { rpcAddress } = await startServer(t);
+  await using client = connect(rpcAddress);
+  await client.createTopic("orders", { partitions: 2 });
+  // The export waits until a line of this size is written.
+  await client.topic("orders", { partition: 0 }).produce({ value: "x".repeat(900_000) });
+  let written = "";
+  let replaced: Promise<unknown> | undefined;
+  const stdout = new Writable({
+    write(chunk: Buffer, _encoding, done): void {
+      written += chunk.toString();
+      if (chunk.includes("xxx")) {
+        replaced ??= client
+          .deleteTopic("orders")
+          .then(() => client.createTopic("orders", { partitions: 2 }));
+      }
+      Promise.resolve(replaced).then(() => done(), done);
+    },
+  });
+  const [stdin, stderr] = [new PassThrough(), new PassThrough()];
+  const onEndSignal = () => () => undefined;
+  const host = { stdin, stdout, stderr, env: {}, pid: 1, onEndSignal, exit: () => undefined };
+  assert.notEqual(await main(["log", "export", "--all-topics", "-a", rpcAddress], host), 0);
+  stderr.end();
+  const said = (await buffer(stderr)).toString();
+  assert.match(said, /topics that this client may use[^]*"orders" was deleted during the export/);
+  assert.ok(!written.includes('"export":"end"'));
 });
