@@ -5,6 +5,7 @@ import {
   retentionOf,
   settingsFromStore,
   settingsToStore,
+  topicSettingNotices,
 } from "./topic-settings.ts";
 
 const LONG_MAX = "9223372036854775807";
@@ -67,4 +68,9 @@ test("retention needs the policy delete, and a limit that can be reached", () =>
     [msOf("compact, delete", "5"), msOf(" compact", "5"), msOf("", "5"), msOf("delete", LONG_MAX)],
     [5, -1, -1, -1],
   );
+});
+
+test("a policy without deletion is said to keep all records", () => {
+  assert.match(topicSettingNotices({ "cleanup.policy": "compact" }).join(), /all records are kept/);
+  assert.deepEqual(topicSettingNotices({ "cleanup.policy": "compact,delete" }), []);
 });

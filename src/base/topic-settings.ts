@@ -277,13 +277,17 @@ export function unknownTopicSetting(
 
 /** One sentence for each setting that is only stored. An empty value removes a setting, and has none. */
 export function topicSettingNotices(settings: TopicSettings): string[] {
-  return Object.entries(settings)
+  const notices = Object.entries(settings)
     .filter(([name, value]) => value !== "" && !BY_NAME.has(name) && !SEGMENT_UNITS.has(name))
     .map(([name]) =>
       KNOWN_NAMES.has(name)
         ? `Kafka's setting ${name} is stored, and has no effect here`
         : `${unknownTopicSetting(name)}: it is stored, and has no effect`,
     );
+  if (!settings["cleanup.policy"] || allowsDeletion(settings)) return notices;
+  const kept =
+    "with this cleanup.policy all records are kept: there is no compaction, and no retention";
+  return [...notices, kept];
 }
 
 const EXACT = ".exact";

@@ -32,6 +32,7 @@ describe("the command line", () => {
       [["consume", "-p", "al"], /at least 0, or all/],
       [["consume", "--last", "1", "--from", "0"], /cannot be used with/],
       [["consume", "--json", "-K", ":"], /leave out --key-separator/],
+      [["consume", "orders", "-o", "-3"], /--last N/],
       [["log", "export"], /'data-directory', or --address/],
       [["bench", "--records", "0"], /at least 1/],
       [["servers", "--address", "a b"], /"a b" is not a server's host:port/],

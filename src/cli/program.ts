@@ -88,6 +88,12 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
   },
 };
 
+/** What takes the place of kcat's options. */
+const KCAT_HINTS: ReadonlyMap<string, string> = new Map([
+  ["-o", "(consume has --from OFFSET and --last N)"],
+  ["-b", "(Did you mean --address? It takes the gRPC port, 8400 by default, not the Kafka port.)"],
+]);
+
 /**
  * Formats commander's message about a wrong command line: a sentence, and sometimes a suggestion on its own line. The
  * sentence quotes arguments. The value of an unknown flag is removed, because it may be a secret whose flag is misspelt.
@@ -98,7 +104,9 @@ function usageError(text: string): string {
     .replace(/\n$/, "")
     .replace(/^error: /, "proglog: ")
     .replace(/^(proglog: unknown option '--[\w-]+)=.*'$/s, "$1'");
-  return [sentence, ...(suggestion === undefined ? [] : [suggestion])]
+  const hint =
+    KCAT_HINTS.get(/^proglog: unknown option '(-\w)'/.exec(sentence)?.[1] ?? "") ?? suggestion;
+  return [sentence, ...(hint === undefined ? [] : [hint])]
     .map((line) => `${printable(line)}\n`)
     .join("");
 }

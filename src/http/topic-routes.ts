@@ -105,7 +105,7 @@ async function ask(
 }
 
 /** Names the settings that are stored without an effect. */
-function warningsOf({ settings = {} }: TopicSettingsRequest): { readonly warnings?: string[] } {
+function warningsOf({ settings }: TopicSettingsRequest): { readonly warnings?: string[] } {
   const named = Object.entries(settings).slice(0, settingsWarnedMax);
   const warnings = topicSettingNotices(Object.fromEntries(named));
   return warnings.length === 0 ? {} : { warnings };

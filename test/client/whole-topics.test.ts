@@ -166,7 +166,7 @@ describe("the client with a server", () => {
       ({ arguments: [, ms] }) => ms === limits.partitionCountMs,
     );
     assert.ok(refresh);
-    (refresh.arguments[0] as () => void)();
+    refresh.arguments[0]();
     const key = KEYS.find((each) => placeOf(each, 9) > 0) as string;
     let partition = 0;
     for (let at = 0; at < 1_000 && partition === 0; at++) {

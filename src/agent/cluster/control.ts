@@ -198,6 +198,7 @@ export class AgentControl implements ClusterControl {
     return new Uint8Array();
   }
 
+  // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- it ties the codec to the handler
   async #answerCommand<Name extends ControlMethodName>(
     name: Name,
     request: Buffer,

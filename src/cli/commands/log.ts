@@ -26,8 +26,10 @@ export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
     "\nverify, dump and export change no file: they make the repairs of a server start in memory only.\n" +
-      "All commands fail if a server has the directory open. On a read-only disk they cannot lock the\n" +
-      "directory, so a server could start meanwhile; then they print a warning.",
+      "A directory that a server has open cannot be used: export and import then take --address, as in\n" +
+      "  proglog log export -t orders --address 127.0.0.1:8400 > orders.json\n" +
+      "On a read-only disk the commands cannot lock the directory, so a server could start meanwhile;\n" +
+      "then they print a warning.",
   );
   command
     .command(`verify ${DIRECTORY}`)
@@ -80,7 +82,9 @@ function defineExport(command: Command, run: Run): void {
     .option("--json", "print errors as JSON")
     .action(async (directory: string | undefined, options: ExportOptions) => {
       if (directory === undefined && options.address === undefined) {
-        command.error("error: missing required argument 'data-directory', or --address");
+        command.error(
+          "error: missing required argument 'data-directory', or --address HOST:PORT of a running server",
+        );
       }
       await run(options, (context) => exportLog(context, directory, options));
     });

@@ -31,7 +31,7 @@ export async function importLog(
   if ((dataDir === undefined) === (address === undefined)) {
     throw new ProglogError(
       "CONFIGURATION",
-      "the target of the import is missing or not unique: set either --data-dir or --address",
+      "the target of the import is missing or not unique: set either --data-dir of a stopped server, or --address of a running one",
     );
   }
   const isTopic = topic !== DEFAULT_TOPIC;

@@ -101,7 +101,9 @@ export class TopicReader {
           });
         });
       }
-      for (this.#startCalls(); follow || this.#turns.size > 0; this.#startCalls()) {
+      for (;;) {
+        this.#startCalls();
+        if (!follow && this.#turns.size === 0) break;
         if (this.#steps.length === 0) await new Promise<void>((resolve) => (this.#wake = resolve));
         const message = this.#steps.shift()?.();
         if (message !== undefined) yield message;

@@ -1,5 +1,6 @@
 /** Topics that are created because a client asks for them. */
-import { encodeBatch, isTopicName, ProglogError } from "../../base/index.ts";
+import { isTopicName, ProglogError } from "../../base/index.ts";
+import { createByAppend } from "../../service/index.ts";
 import type { KafkaCall } from "../call.ts";
 import { answerEach } from "./elements.ts";
 
@@ -28,7 +29,8 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
 async function create(name: string, call: KafkaCall): Promise<void> {
   const { control, newTopics } = call.services;
   const { partitions, settings } = newTopics;
-  if (partitions === 1 && Object.keys(settings).length === 0) return createByAppend(name, call);
+  if (partitions === 1 && Object.keys(settings).length === 0)
+    return createByAppend(call.topics, name, call.origin);
   try {
     // In one entry: a producer that saw fewer partitions would send its keys to the wrong ones.
     const request = { name, partitions, settings };
@@ -43,23 +45,9 @@ async function create(name: string, call: KafkaCall): Promise<void> {
     const error = ProglogError.from(caught);
     if (error.code !== "RESOURCE_EXHAUSTED") throw error;
     // The reserve of a full table has room only for topics with one partition and no settings.
-    await createByAppend(name, call);
+    await createByAppend(call.topics, name, call.origin);
     const reason = `"${name}" has one partition and no retention: ${error.message}`;
     call.services.observer.log("warn", "kafka.topic-not-created", { code: error.code, reason });
-  }
-}
-
-/**
- * Creates a topic by an append for an offset that it cannot have, which fails with `OFFSET_MISMATCH`. An
- * append tells the leader to which subject's share the topic counts, and may use the reserve.
- */
-async function createByAppend(topic: string, { topics, origin }: KafkaCall): Promise<void> {
-  const to = { topic, partition: 0, create: true };
-  const batch = encodeBatch([{ value: null }], { nowMs: 0 });
-  try {
-    await topics.appendAll([{ to, batch, expectedOffset: Number.MAX_SAFE_INTEGER }], { origin });
-  } catch (error) {
-    if (ProglogError.from(error).code !== "OFFSET_MISMATCH") throw error;
   }
 }
 

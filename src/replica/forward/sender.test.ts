@@ -122,7 +122,7 @@ describe("appends on a follower", () => {
       asked[0]?.request.appends.map(({ to }) => to),
       [undefined],
     );
-    asked[0]?.answer([ok(0)]);
+    asked[0].answer([ok(0)]);
     assert.deepEqual(await Promise.all(outcomes), ["ok", "UNKNOWN_LOG not appended"]);
   });
 
