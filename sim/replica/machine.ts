@@ -1,5 +1,4 @@
 import { crc32 } from "node:zlib";
-import type { AgentCommitLog } from "../../src/agent/commit-log.ts";
 import {
   below,
   chance,
@@ -20,7 +19,7 @@ import {
 } from "../../src/replica/index.ts";
 import type { VoteFacts } from "../checkers/index.ts";
 import { FaultDisk } from "../disk/index.ts";
-import { Machine, type Site } from "../harness/index.ts";
+import { Machine, type ServedLog, type Site } from "../harness/index.ts";
 import * as limits from "../limits.ts";
 import { damageDisk } from "./damage.ts";
 import { DurableEnd, durableVote, type LastEntry } from "./disk-log.ts";
@@ -40,7 +39,8 @@ export abstract class DiskMachine extends Machine {
 
   abstract get replica(): Replica | undefined;
   abstract get log(): Log | undefined;
-  abstract override get served(): Replica | AgentCommitLog | undefined;
+  abstract override get served():
+    (ServedLog & Pick<Replica, "append" | "createProducer">) | undefined;
 
   override get status(): ReplicaStatus | undefined {
     return this.replica?.status;

@@ -26,7 +26,9 @@ test("a proof in one process is of what it imports, over any number of steps", (
   ]) {
     assert(imported.includes(path), path);
   }
-  const elsewhere = imported.filter((path) => /^src\/(server|client|cli|agent)\//.test(path));
+  const elsewhere = imported.filter((path) =>
+    /^src\/(service|http|grpc|client|cli|agent)\//.test(path),
+  );
   assert.deepEqual(elsewhere, []);
 });
 
