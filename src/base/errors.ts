@@ -10,6 +10,7 @@ export type ErrorCode =
   | "TOPIC_EXISTS"
   | "UNKNOWN_GROUP"
   | "GROUP_IN_USE"
+  | "LEASE_LOST"
   | "UNKNOWN_METHOD"
   | "OFFSET_OUT_OF_RANGE"
   | "OFFSET_MISMATCH"
@@ -52,6 +53,8 @@ export const ERROR_CODES: Readonly<Record<ErrorCode, { readonly retryable: boole
     // Consumer groups. One in use has members.
     UNKNOWN_GROUP: { retryable: false },
     GROUP_IN_USE: { retryable: false },
+    /** The lease of a record has ended, or was never given. Another worker may have the record. */
+    LEASE_LOST: { retryable: false },
     UNKNOWN_METHOD: { retryable: false },
     OFFSET_OUT_OF_RANGE: { retryable: false },
     /** `expected_offset` was not the next offset. */
@@ -88,7 +91,7 @@ export const ERROR_CODES: Readonly<Record<ErrorCode, { readonly retryable: boole
 const CAUSED_BY_CLIENTS: ReadonlySet<ErrorCode> = new Set([
   ...(["INVALID_ARGUMENT", "RECORD_TOO_LARGE", "BATCH_TOO_LARGE", "CORRUPT_BATCH"] as const),
   ...(["UNSUPPORTED_COMPRESSION", "UNKNOWN_LOG", "TOPIC_EXISTS", "UNKNOWN_METHOD"] as const),
-  ...(["UNKNOWN_GROUP", "GROUP_IN_USE"] as const),
+  ...(["UNKNOWN_GROUP", "GROUP_IN_USE", "LEASE_LOST"] as const),
   ...(["OFFSET_OUT_OF_RANGE", "OFFSET_MISMATCH"] as const),
   ...(["UNKNOWN_PRODUCER", "PRODUCER_FENCED", "SEQUENCE_GAP", "DUPLICATE_SEQUENCE"] as const),
   ...(["TOO_MANY_IN_FLIGHT", "RESOURCE_EXHAUSTED"] as const),

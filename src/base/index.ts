@@ -16,6 +16,7 @@ export * from "./clock.ts";
 export { closable, type ClosableStream } from "./closable-stream.ts";
 export * from "./configuration.ts";
 export { crc32c } from "./records/crc32c.ts";
+export type * from "./consumer/work.ts";
 export * from "./deque.ts";
 export * from "./entry.ts";
 export * from "./errors.ts";

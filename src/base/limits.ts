@@ -129,6 +129,32 @@ export const producerNameBytesMax = 256;
 /** The latest batches of producers in topics; the longest unused go first. */
 export const producerPartitionBytesMax: number = 10 * MiB;
 
+/** The name of a consumer's group, of a worker, and of a request. */
+export const consumerNameCharsMax = 100;
+/** One call of a worker: its results, its leases, and the records of one lease. */
+export const workResultsMax = 1_000;
+export const workLeasesMax = 1_000;
+export const runRecordsMax = 1_000;
+/** The outputs of one call, by number and by bytes. They share an entry with the state of the group. */
+export const workOutputsMax = 10_000;
+export const workOutputsBytesMax: number = 1 * MiB;
+/** The records in one answer. With their leases, they fit into a gRPC message. */
+export const workRecordsBytesMax: number = 1536 * KiB;
+/** The time that a call waits for a lease. */
+export const workWaitMsMax = 30_000;
+/** The duration of a lease. */
+export const leaseMsDefault = 30_000;
+export const leaseMsMin = 1_000;
+export const leaseMsMax: number = 60 * 60_000;
+/** The attempts for a record, and the delays between them, unless a worker states others. */
+export const attemptsDefault = 10;
+export const backoffMsMin = 1_000;
+export const backoffMsMax: number = 5 * 60_000;
+/** The longest wait of a lane. */
+export const laneDelayMsMax: number = 7 * 24 * 60 * 60_000;
+/** The part of a handler's error that is stored with its lane. */
+export const laneErrorBytesMax = 256;
+
 /** Pairs of a group and a topic whose lag is a metric. Others have a smaller one. */
 export const groupLagSeriesMax: number = 200;
 

@@ -19,6 +19,9 @@ export function topicEpochOf(topicId: number): number | undefined {
 /** The topic with the state of consumer groups. Only their coordinator changes it. */
 export const GROUPS_TOPIC = "__proglog_groups";
 
+/** The topic in which the leader stores the progress and the leases of consumers. */
+export const CONSUMERS_TOPIC = "__proglog_consumers";
+
 /** Throws `INVALID_ARGUMENT` for a topic that clients must not change. */
 export function checkNotInternal(topic: string): void {
   if (topic !== GROUPS_TOPIC) return;

@@ -35,6 +35,18 @@ export {
   readRecord,
   type ReadRequest,
 } from "./consume.ts";
+export type {
+  ConsumerControl,
+  ConsumerDescription,
+  ConsumerKey,
+  ConsumerLane,
+  ConsumerPartition,
+  ConsumerReset,
+  ConsumerSummary,
+  ConsumerTable,
+  WorkCaller,
+  WorkControl,
+} from "./consumer-control.ts";
 export { type ExternalPort, serversFrom } from "./external-port.ts";
 export { failureOf, refusalOf } from "./failures.ts";
 export type { GroupControl } from "./group-control.ts";
