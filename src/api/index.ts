@@ -45,3 +45,5 @@ export {
 export * from "./status.ts";
 export { partitionKey, type RequestedTarget, type RequestedTopic } from "./target-fields.ts";
 export * from "./topic-codec.ts";
+export * from "./work-request-codec.ts";
+export * from "./work-response-codec.ts";

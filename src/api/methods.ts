@@ -22,7 +22,8 @@ export type LogMethodName =
   | "GetOffsets"
   | "ProduceGroups"
   | "ProduceAll"
-  | "ListTopics";
+  | "ListTopics"
+  | "Work";
 
 /**
  * A method whose messages are bytes. The caller and the handler encode and decode them. So the
@@ -65,6 +66,7 @@ export const LOG_METHODS: Readonly<Record<LogMethodName, LogMethod>> = Object.fr
   ProduceGroups: method("ProduceGroups", true, true),
   ProduceAll: method("ProduceAll", false, false),
   ListTopics: method("ListTopics", false, false),
+  Work: method("Work", false, false),
 });
 
 /** Makes the compiler demand a row of `CONTROL_METHODS` for each method of the proto file. */

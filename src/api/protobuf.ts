@@ -125,6 +125,16 @@ export class ProtoReader {
     return new ProtoReader(this.#bytes, start, this.#at);
   }
 
+  /** Adds the values of a repeated uint64, packed or not. Stops when `into` has more than `max`. */
+  safeUint64s(name: string, into: number[], max: number): void {
+    if (this.wireType === VARINT) {
+      into.push(this.safeUint64(name));
+      return;
+    }
+    const packed = this.message();
+    while (packed.#at < packed.#end && into.length <= max) into.push(packed.safeUint64(name));
+  }
+
   /** Skips an unknown field. */
   skip(): void {
     switch (this.wireType) {
@@ -225,6 +235,16 @@ export function varintFieldSize(field: number, value: number): number {
   return value === 0 ? 0 : varintSize(tagOf(field, 0)) + int64Size(value);
 }
 
+/** The same for a varint field with presence; 0 if it is absent. */
+export function presentFieldSize(field: number, value: number | undefined): number {
+  return value === undefined ? 0 : varintSize(tagOf(field, 0)) + int64Size(value);
+}
+
+/** The size of a string field, including its tag; 0 for an empty text, which is not written. */
+export function textFieldSize(field: number, text: string): number {
+  return text === "" ? 0 : lengthDelimitedSize(field, Buffer.byteLength(text));
+}
+
 /** Writes into a buffer whose size was computed before. */
 export class ProtoWriter {
   readonly bytes: Buffer;
@@ -288,6 +308,13 @@ export class ProtoWriter {
   bytesField(field: number, bytes: Uint8Array): void {
     this.open(field, bytes.length);
     this.raw(bytes);
+  }
+
+  /** Writes a string field without presence: an empty text is omitted. */
+  textField(field: number, text: string): void {
+    if (text === "") return;
+    this.open(field, Buffer.byteLength(text));
+    this.#at += this.bytes.write(text, this.#at);
   }
 
   #negative(value: number): void {

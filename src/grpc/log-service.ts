@@ -61,6 +61,7 @@ export interface LogHandlers extends Record<LogMethodName, UntypedHandleCall> {
   CreateProducer: Unary;
   GetOffsets: Unary;
   GetServers: Unary;
+  Work: Unary;
 }
 
 export interface LogServiceOptions {
@@ -133,6 +134,9 @@ export class LogService {
       CreateProducer: unary(statusOf, (request, call) => this.#createProducer(request, call)),
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
+      Work: unary(statusOf, () => {
+        throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
+      }),
     };
   }
 

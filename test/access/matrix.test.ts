@@ -38,7 +38,7 @@ type Need =
 /** The permission that each method and route needs. */
 const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/log\.v1\.Log\/(Produce\w*|CreateProducer)$/, "produce"],
-  [/^\/log\.v1\.Log\/Consume\w*$/, "consume"],
+  [/^\/log\.v1\.Log\/(Consume\w*|Work)$/, "consume"],
   [/^\/log\.v1\.Log\/(GetServers|GetOffsets|ListTopics)$/, "use"],
   [/^\/grpc\.health\./, "nothing"],
   [/^\/cluster\.v1\.Cluster\/(ListGroups|DescribeGroup)$/, "see groups"],

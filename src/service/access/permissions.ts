@@ -73,6 +73,8 @@ const LOG: Readonly<Record<LogMethodName, Operation>> = {
   Consume: "consume",
   ConsumeStream: "consume",
   ConsumeBatches: "consume",
+  // Its outputs need `produce` for their topics.
+  Work: "consume",
   GetOffsets: "describeTopic",
   ListTopics: "list",
   GetServers: "list",

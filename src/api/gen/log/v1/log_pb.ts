@@ -15,7 +15,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file log/v1/log.proto.
  */
 export const file_log_v1_log: GenFile = /*@__PURE__*/
-  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0iuwEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCEISChBfZXhwZWN0ZWRfb2Zmc2V0IkQKDFByb2R1Y2VHcm91cBIKCgJpZBgBIAEoBBIoCghyZXF1ZXN0cxgCIAMoCzIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdCJIChJQcm9kdWNlR3JvdXBSZXN1bHQSCgoCaWQYASABKAQSJgoHcmVzdWx0cxgCIAMoCzIVLmxvZy52MS5Qcm9kdWNlUmVzdWx0ImAKDVByb2R1Y2VSZXN1bHQSKQoIcmVzcG9uc2UYASABKAsyFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlEg4KBnN0YXR1cxgCIAEoDBIUCgxub3RfYXBwZW5kZWQYAyABKAgibQoPUHJvZHVjZVJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIMCgR0ZXJtGAogASgEEhQKDHRpbWVzdGFtcF9tcxgLIAEoAxIRCglkdXBsaWNhdGUYDCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQi6AEKDkNvbnN1bWVSZXF1ZXN0Eg4KBm9mZnNldBgBIAEoBBILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSFwoKbWluX29mZnNldBgMIAEoBEgAiAEBEhMKC21heF9yZWNvcmRzGA0gASgEEhEKCW1heF9ieXRlcxgOIAEoBBIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg0KC19taW5fb2Zmc2V0IjEKD0NvbnN1bWVSZXNwb25zZRIeCgZyZWNvcmQYAiABKAsyDi5sb2cudjEuUmVjb3JkIhMKEUdldFNlcnZlcnNSZXF1ZXN0Iq8BCgZTZXJ2ZXISCgoCaWQYASABKAkSEAoIcnBjX2FkZHIYAiABKAkSEQoJaXNfbGVhZGVyGAMgASgIEhoKBHJvbGUYCiABKA4yDC5sb2cudjEuUm9sZRIbCg5oaWdoX3dhdGVybWFyaxgLIAEoBEgAiAEBEhEKCWh0dHBfYWRkchgMIAEoCRIVCg1mc3luY19yZWxheGVkGA0gASgIQhEKD19oaWdoX3dhdGVybWFyayJXChJHZXRTZXJ2ZXJzUmVzcG9uc2USHwoHc2VydmVycxgBIAMoCzIOLmxvZy52MS5TZXJ2ZXISEgoKY2x1c3Rlcl9pZBgKIAEoCRIMCgR0ZXJtGAsgASgEIoYBChNQcm9kdWNlQmF0Y2hSZXF1ZXN0Eg0KBWJhdGNoGAEgASgMEgsKA2xvZxgKIAEoCRIcCg9leHBlY3RlZF9vZmZzZXQYCyABKARIAIgBARIRCglwYXJ0aXRpb24YFCABKA0SDgoGY3JlYXRlGBUgASgIQhIKEF9leHBlY3RlZF9vZmZzZXQidwoUUHJvZHVjZUJhdGNoUmVzcG9uc2USEwoLYmFzZV9vZmZzZXQYASABKAQSFAoMcmVjb3JkX2NvdW50GAIgASgNEgwKBHRlcm0YAyABKAQSEQoJZHVwbGljYXRlGAQgASgIEhMKC3RvcGljX2Vwb2NoGBQgASgEIkIKEVByb2R1Y2VBbGxSZXF1ZXN0Ei0KCHJlcXVlc3RzGAEgAygLMhsubG9nLnYxLlByb2R1Y2VCYXRjaFJlcXVlc3QiRQoSUHJvZHVjZUFsbFJlc3BvbnNlEi8KCXJlc3BvbnNlcxgBIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZSI9CglQYXJ0aXRpb24SDgoGbG93ZXN0GAEgASgEEgwKBG5leHQYAiABKAQSEgoKc2l6ZV9ieXRlcxgDIAEoBCKoAQoFVG9waWMSDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoCRItCghzZXR0aW5ncxgDIAMoCzIbLmxvZy52MS5Ub3BpYy5TZXR0aW5nc0VudHJ5EiUKCnBhcnRpdGlvbnMYBCADKAsyES5sb2cudjEuUGFydGl0aW9uGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJBChFMaXN0VG9waWNzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSDQoFYWZ0ZXIYAiABKAkSDQoFbGltaXQYAyABKA0ijwEKEkxpc3RUb3BpY3NSZXNwb25zZRIdCgZ0b3BpY3MYASADKAsyDS5sb2cudjEuVG9waWMSDAoEbW9yZRgCIAEoCBIZChFyZWNsYWltYWJsZV9ieXRlcxgDIAEoBBIXCg9yZWNsYWltZWRfYnl0ZXMYBCABKAQSGAoQcGVuZGluZ19lcmFzdXJlcxgFIAEoDSJUChRDb25zdW1lQmF0Y2hSZXNwb25zZRIPCgdiYXRjaGVzGAEgASgMEhYKDmhpZ2hfd2F0ZXJtYXJrGAIgASgEEhMKC3RvcGljX2Vwb2NoGBQgASgEIjIKFUNyZWF0ZVByb2R1Y2VyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSIzChZDcmVhdGVQcm9kdWNlclJlc3BvbnNlEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgNIrcBChFHZXRPZmZzZXRzUmVxdWVzdBIZCgx0aW1lc3RhbXBfbXMYASABKANIAIgBARILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhcKD3RvcGljX2Vwb2NoX21pbhgXIAEoBEIPCg1fdGltZXN0YW1wX21zIp0BChJHZXRPZmZzZXRzUmVzcG9uc2USDgoGbG93ZXN0GAEgASgEEgwKBG5leHQYAiABKAQSGQoMYXRfdGltZXN0YW1wGAMgASgESACIAQESKAoLY29uc2lzdGVuY3kYBCABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSEwoLdG9waWNfZXBvY2gYFCABKARCDwoNX2F0X3RpbWVzdGFtcCoqCgtDb25zaXN0ZW5jeRIJCgVTVEFMRRAAEhAKDExJTkVBUklaQUJMRRABKh4KBFJvbGUSCQoFVk9URVIQABILCgdMRUFSTkVSEAEy5gYKA0xvZxI8CgdQcm9kdWNlEhYubG9nLnYxLlByb2R1Y2VSZXF1ZXN0GhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZSIAEjwKB0NvbnN1bWUSFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaFy5sb2cudjEuQ29uc3VtZVJlc3BvbnNlIgASRAoNQ29uc3VtZVN0cmVhbRIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBoXLmxvZy52MS5Db25zdW1lUmVzcG9uc2UiADABEkYKDVByb2R1Y2VTdHJlYW0SFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QaFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlIgAoATABEkUKCkdldFNlcnZlcnMSGS5sb2cudjEuR2V0U2VydmVyc1JlcXVlc3QaGi5sb2cudjEuR2V0U2VydmVyc1Jlc3BvbnNlIgASUQoOUHJvZHVjZUJhdGNoZXMSGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdBocLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZSIAKAEwARJKCg5Db25zdW1lQmF0Y2hlcxIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBocLmxvZy52MS5Db25zdW1lQmF0Y2hSZXNwb25zZSIAMAESUQoOQ3JlYXRlUHJvZHVjZXISHS5sb2cudjEuQ3JlYXRlUHJvZHVjZXJSZXF1ZXN0Gh4ubG9nLnYxLkNyZWF0ZVByb2R1Y2VyUmVzcG9uc2UiABJFCgpHZXRPZmZzZXRzEhkubG9nLnYxLkdldE9mZnNldHNSZXF1ZXN0GhoubG9nLnYxLkdldE9mZnNldHNSZXNwb25zZSIAEkcKDVByb2R1Y2VHcm91cHMSFC5sb2cudjEuUHJvZHVjZUdyb3VwGhoubG9nLnYxLlByb2R1Y2VHcm91cFJlc3VsdCIAKAEwARJFCgpQcm9kdWNlQWxsEhkubG9nLnYxLlByb2R1Y2VBbGxSZXF1ZXN0GhoubG9nLnYxLlByb2R1Y2VBbGxSZXNwb25zZSIAEkUKCkxpc3RUb3BpY3MSGS5sb2cudjEuTGlzdFRvcGljc1JlcXVlc3QaGi5sb2cudjEuTGlzdFRvcGljc1Jlc3BvbnNlIgBiBnByb3RvMw");
+  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0iuwEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCEISChBfZXhwZWN0ZWRfb2Zmc2V0IkQKDFByb2R1Y2VHcm91cBIKCgJpZBgBIAEoBBIoCghyZXF1ZXN0cxgCIAMoCzIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdCJIChJQcm9kdWNlR3JvdXBSZXN1bHQSCgoCaWQYASABKAQSJgoHcmVzdWx0cxgCIAMoCzIVLmxvZy52MS5Qcm9kdWNlUmVzdWx0ImAKDVByb2R1Y2VSZXN1bHQSKQoIcmVzcG9uc2UYASABKAsyFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlEg4KBnN0YXR1cxgCIAEoDBIUCgxub3RfYXBwZW5kZWQYAyABKAgibQoPUHJvZHVjZVJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIMCgR0ZXJtGAogASgEEhQKDHRpbWVzdGFtcF9tcxgLIAEoAxIRCglkdXBsaWNhdGUYDCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQi6AEKDkNvbnN1bWVSZXF1ZXN0Eg4KBm9mZnNldBgBIAEoBBILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSFwoKbWluX29mZnNldBgMIAEoBEgAiAEBEhMKC21heF9yZWNvcmRzGA0gASgEEhEKCW1heF9ieXRlcxgOIAEoBBIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg0KC19taW5fb2Zmc2V0IjEKD0NvbnN1bWVSZXNwb25zZRIeCgZyZWNvcmQYAiABKAsyDi5sb2cudjEuUmVjb3JkIhMKEUdldFNlcnZlcnNSZXF1ZXN0Iq8BCgZTZXJ2ZXISCgoCaWQYASABKAkSEAoIcnBjX2FkZHIYAiABKAkSEQoJaXNfbGVhZGVyGAMgASgIEhoKBHJvbGUYCiABKA4yDC5sb2cudjEuUm9sZRIbCg5oaWdoX3dhdGVybWFyaxgLIAEoBEgAiAEBEhEKCWh0dHBfYWRkchgMIAEoCRIVCg1mc3luY19yZWxheGVkGA0gASgIQhEKD19oaWdoX3dhdGVybWFyayJXChJHZXRTZXJ2ZXJzUmVzcG9uc2USHwoHc2VydmVycxgBIAMoCzIOLmxvZy52MS5TZXJ2ZXISEgoKY2x1c3Rlcl9pZBgKIAEoCRIMCgR0ZXJtGAsgASgEIoYBChNQcm9kdWNlQmF0Y2hSZXF1ZXN0Eg0KBWJhdGNoGAEgASgMEgsKA2xvZxgKIAEoCRIcCg9leHBlY3RlZF9vZmZzZXQYCyABKARIAIgBARIRCglwYXJ0aXRpb24YFCABKA0SDgoGY3JlYXRlGBUgASgIQhIKEF9leHBlY3RlZF9vZmZzZXQidwoUUHJvZHVjZUJhdGNoUmVzcG9uc2USEwoLYmFzZV9vZmZzZXQYASABKAQSFAoMcmVjb3JkX2NvdW50GAIgASgNEgwKBHRlcm0YAyABKAQSEQoJZHVwbGljYXRlGAQgASgIEhMKC3RvcGljX2Vwb2NoGBQgASgEIkIKEVByb2R1Y2VBbGxSZXF1ZXN0Ei0KCHJlcXVlc3RzGAEgAygLMhsubG9nLnYxLlByb2R1Y2VCYXRjaFJlcXVlc3QiRQoSUHJvZHVjZUFsbFJlc3BvbnNlEi8KCXJlc3BvbnNlcxgBIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZSI9CglQYXJ0aXRpb24SDgoGbG93ZXN0GAEgASgEEgwKBG5leHQYAiABKAQSEgoKc2l6ZV9ieXRlcxgDIAEoBCKoAQoFVG9waWMSDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoCRItCghzZXR0aW5ncxgDIAMoCzIbLmxvZy52MS5Ub3BpYy5TZXR0aW5nc0VudHJ5EiUKCnBhcnRpdGlvbnMYBCADKAsyES5sb2cudjEuUGFydGl0aW9uGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASJBChFMaXN0VG9waWNzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSDQoFYWZ0ZXIYAiABKAkSDQoFbGltaXQYAyABKA0ijwEKEkxpc3RUb3BpY3NSZXNwb25zZRIdCgZ0b3BpY3MYASADKAsyDS5sb2cudjEuVG9waWMSDAoEbW9yZRgCIAEoCBIZChFyZWNsYWltYWJsZV9ieXRlcxgDIAEoBBIXCg9yZWNsYWltZWRfYnl0ZXMYBCABKAQSGAoQcGVuZGluZ19lcmFzdXJlcxgFIAEoDSJUChRDb25zdW1lQmF0Y2hSZXNwb25zZRIPCgdiYXRjaGVzGAEgASgMEhYKDmhpZ2hfd2F0ZXJtYXJrGAIgASgEEhMKC3RvcGljX2Vwb2NoGBQgASgEIjIKFUNyZWF0ZVByb2R1Y2VyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSIzChZDcmVhdGVQcm9kdWNlclJlc3BvbnNlEgoKAmlkGAEgASgEEg0KBWVwb2NoGAIgASgNIrcBChFHZXRPZmZzZXRzUmVxdWVzdBIZCgx0aW1lc3RhbXBfbXMYASABKANIAIgBARILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhcKD3RvcGljX2Vwb2NoX21pbhgXIAEoBEIPCg1fdGltZXN0YW1wX21zIp0BChJHZXRPZmZzZXRzUmVzcG9uc2USDgoGbG93ZXN0GAEgASgEEgwKBG5leHQYAiABKAQSGQoMYXRfdGltZXN0YW1wGAMgASgESACIAQESKAoLY29uc2lzdGVuY3kYBCABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSEwoLdG9waWNfZXBvY2gYFCABKARCDwoNX2F0X3RpbWVzdGFtcCLpAQoLV29ya1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSDgoGd29ya2VyGAIgASgJEhIKCnJlcXVlc3RfaWQYAyABKAkSIwoHcmVzdWx0cxgEIAMoCzISLmxvZy52MS5Xb3JrUmVzdWx0EhIKCm1heF9sZWFzZXMYBSABKA0SEwoLcnVuX3JlY29yZHMYBiABKA0SDwoHd2FpdF9tcxgHIAEoDRImCghzZXR0aW5ncxgIIAEoCzIULmxvZy52MS5Xb3JrU2V0dGluZ3MSCwoDbG9nGAogASgJEhMKC3RvcGljX2Vwb2NoGBYgASgEIpkECgxXb3JrU2V0dGluZ3MSLgoJZnJvbV9lZGdlGAEgASgOMhkubG9nLnYxLldvcmtTZXR0aW5ncy5FZGdlSAASGwoRZnJvbV90aW1lc3RhbXBfbXMYAiABKANIABI0Cgxmcm9tX29mZnNldHMYAyABKAsyHC5sb2cudjEuV29ya1NldHRpbmdzLk9mZnNldHNIABIpCgVvcmRlchgEIAEoDjIaLmxvZy52MS5Xb3JrU2V0dGluZ3MuT3JkZXISEgoIYXR0ZW1wdHMYBSABKA1IARIcChJ1bmxpbWl0ZWRfYXR0ZW1wdHMYBiABKAhIARIZCgxkZWxheV9tc19taW4YByABKA1IAogBARIZCgxkZWxheV9tc19tYXgYCCABKA1IA4gBARIVCghsZWFzZV9tcxgJIAEoDUgEiAEBGhoKB09mZnNldHMSDwoHb2Zmc2V0cxgBIAMoBCIkCgRFZGdlEg4KCkVER0VfU1RBUlQQABIMCghFREdFX0VORBABIlIKBU9yZGVyEhUKEU9SREVSX1VOU1BFQ0lGSUVEEAASDQoJT1JERVJfS0VZEAESEwoPT1JERVJfUEFSVElUSU9OEAISDgoKT1JERVJfTk9ORRADQgYKBGZyb21CDwoNYXR0ZW1wdF9saW1pdEIPCg1fZGVsYXlfbXNfbWluQg8KDV9kZWxheV9tc19tYXhCCwoJX2xlYXNlX21zIrYCCgpXb3JrUmVzdWx0Eg0KBWxlYXNlGAEgASgJEg4KBm9mZnNldBgCIAEoBBIrCgdvdXRjb21lGAMgASgOMhoubG9nLnYxLldvcmtSZXN1bHQuT3V0Y29tZRIVCghkZWxheV9tcxgEIAEoDUgAiAEBEg0KBWVycm9yGAUgASgJEiMKB291dHB1dHMYBiADKAsyEi5sb2cudjEuV29ya091dHB1dCKDAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASEAoMT1VUQ09NRV9ET05FEAESEAoMT1VUQ09NRV9GQUlMEAISEgoOT1VUQ09NRV9SRUpFQ1QQAxITCg9PVVRDT01FX1JFTEVBU0UQBBISCg5PVVRDT01FX0VYVEVORBAFQgsKCV9kZWxheV9tcyJfCgpXb3JrT3V0cHV0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhYKCXBhcnRpdGlvbhgUIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24ifQoMV29ya1Jlc3BvbnNlEh0KBmxlYXNlcxgBIAMoCzINLmxvZy52MS5MZWFzZRIkCgdyZWZ1c2VkGAIgAygLMhMubG9nLnYxLldvcmtSZWZ1c2FsEhMKC2xhZ19yZWNvcmRzGAMgASgEEhMKC3RvcGljX2Vwb2NoGBQgASgEImoKBUxlYXNlEg0KBWxlYXNlGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhcnRpdGlvbhgDIAEoDRIPCgdhdHRlbXB0GAQgASgNEh8KB3JlY29yZHMYBSADKAsyDi5sb2cudjEuUmVjb3JkIp4BCgtXb3JrUmVmdXNhbBINCgVsZWFzZRgBIAEoCRIMCgRjb2RlGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSMQoHZGV0YWlscxgEIAMoCzIgLmxvZy52MS5Xb3JrUmVmdXNhbC5EZXRhaWxzRW50cnkaLgoMRGV0YWlsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEqKgoLQ29uc2lzdGVuY3kSCQoFU1RBTEUQABIQCgxMSU5FQVJJWkFCTEUQASoeCgRSb2xlEgkKBVZPVEVSEAASCwoHTEVBUk5FUhABMpsHCgNMb2cSPAoHUHJvZHVjZRIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdBoXLmxvZy52MS5Qcm9kdWNlUmVzcG9uc2UiABI8CgdDb25zdW1lEhYubG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhcubG9nLnYxLkNvbnN1bWVSZXNwb25zZSIAEkQKDUNvbnN1bWVTdHJlYW0SFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaFy5sb2cudjEuQ29uc3VtZVJlc3BvbnNlIgAwARJGCg1Qcm9kdWNlU3RyZWFtEhYubG9nLnYxLlByb2R1Y2VSZXF1ZXN0GhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZSIAKAEwARJFCgpHZXRTZXJ2ZXJzEhkubG9nLnYxLkdldFNlcnZlcnNSZXF1ZXN0GhoubG9nLnYxLkdldFNlcnZlcnNSZXNwb25zZSIAElEKDlByb2R1Y2VCYXRjaGVzEhsubG9nLnYxLlByb2R1Y2VCYXRjaFJlcXVlc3QaHC5sb2cudjEuUHJvZHVjZUJhdGNoUmVzcG9uc2UiACgBMAESSgoOQ29uc3VtZUJhdGNoZXMSFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaHC5sb2cudjEuQ29uc3VtZUJhdGNoUmVzcG9uc2UiADABElEKDkNyZWF0ZVByb2R1Y2VyEh0ubG9nLnYxLkNyZWF0ZVByb2R1Y2VyUmVxdWVzdBoeLmxvZy52MS5DcmVhdGVQcm9kdWNlclJlc3BvbnNlIgASRQoKR2V0T2Zmc2V0cxIZLmxvZy52MS5HZXRPZmZzZXRzUmVxdWVzdBoaLmxvZy52MS5HZXRPZmZzZXRzUmVzcG9uc2UiABJHCg1Qcm9kdWNlR3JvdXBzEhQubG9nLnYxLlByb2R1Y2VHcm91cBoaLmxvZy52MS5Qcm9kdWNlR3JvdXBSZXN1bHQiACgBMAESRQoKUHJvZHVjZUFsbBIZLmxvZy52MS5Qcm9kdWNlQWxsUmVxdWVzdBoaLmxvZy52MS5Qcm9kdWNlQWxsUmVzcG9uc2UiABJFCgpMaXN0VG9waWNzEhkubG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0GhoubG9nLnYxLkxpc3RUb3BpY3NSZXNwb25zZSIAEjMKBFdvcmsSEy5sb2cudjEuV29ya1JlcXVlc3QaFC5sb2cudjEuV29ya1Jlc3BvbnNlIgBiBnByb3RvMw");
 
 /**
  * @generated from message log.v1.Header
@@ -910,6 +910,521 @@ export const GetOffsetsResponseSchema: GenMessage<GetOffsetsResponse> = /*@__PUR
   messageDesc(file_log_v1_log, 25);
 
 /**
+ * @generated from message log.v1.WorkRequest
+ */
+export type WorkRequest = Message<"log.v1.WorkRequest"> & {
+  /**
+   * The name of the group. The first call creates it.
+   *
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * The same in all calls of a worker, and unique in its group. Empty: each call is a worker of its
+   * own.
+   *
+   * @generated from field: string worker = 2;
+   */
+  worker: string;
+
+  /**
+   * A repeated call returns the leases of the first one, and ends it if it still waits. Empty: the
+   * call is never repeated.
+   *
+   * @generated from field: string request_id = 3;
+   */
+  requestId: string;
+
+  /**
+   * At most 1,000. They are applied in this order, before leases are chosen.
+   *
+   * @generated from field: repeated log.v1.WorkResult results = 4;
+   */
+  results: WorkResult[];
+
+  /**
+   * At most 1,000.
+   *
+   * @generated from field: uint32 max_leases = 5;
+   */
+  maxLeases: number;
+
+  /**
+   * The most records in one lease, up to 1,000; 0 means 1. More than one only in ORDER_PARTITION.
+   *
+   * @generated from field: uint32 run_records = 6;
+   */
+  runRecords: number;
+
+  /**
+   * How long to wait for a lease, up to 30,000. A call with results does not wait.
+   *
+   * @generated from field: uint32 wait_ms = 7;
+   */
+  waitMs: number;
+
+  /**
+   * @generated from field: log.v1.WorkSettings settings = 8;
+   */
+  settings?: WorkSettings | undefined;
+
+  /**
+   * The name of the topic. Empty means "default".
+   *
+   * @generated from field: string log = 10;
+   */
+  log: string;
+
+  /**
+   * Only the topic with this epoch. If another one has its name now, the request fails.
+   *
+   * @generated from field: uint64 topic_epoch = 22;
+   */
+  topicEpoch: bigint;
+};
+
+/**
+ * Describes the message log.v1.WorkRequest.
+ * Use `create(WorkRequestSchema)` to create a new message.
+ */
+export const WorkRequestSchema: GenMessage<WorkRequest> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 26);
+
+/**
+ * `from` and `order` are stored with a new group. The others apply to the leases and results of
+ * the call.
+ *
+ * @generated from message log.v1.WorkSettings
+ */
+export type WorkSettings = Message<"log.v1.WorkSettings"> & {
+  /**
+   * Where a new group begins. Default: the start.
+   *
+   * @generated from oneof log.v1.WorkSettings.from
+   */
+  from: {
+    /**
+     * @generated from field: log.v1.WorkSettings.Edge from_edge = 1;
+     */
+    value: WorkSettings_Edge;
+    case: "fromEdge";
+  } | {
+    /**
+     * @generated from field: int64 from_timestamp_ms = 2;
+     */
+    value: bigint;
+    case: "fromTimestampMs";
+  } | {
+    /**
+     * @generated from field: log.v1.WorkSettings.Offsets from_offsets = 3;
+     */
+    value: WorkSettings_Offsets;
+    case: "fromOffsets";
+  } | { case: undefined; value?: undefined };
+
+  /**
+   * Another one than the group's is refused.
+   *
+   * @generated from field: log.v1.WorkSettings.Order order = 4;
+   */
+  order: WorkSettings_Order;
+
+  /**
+   * @generated from oneof log.v1.WorkSettings.attempt_limit
+   */
+  attemptLimit: {
+    /**
+     * The failures after which a record becomes a dead letter. Default: 10.
+     *
+     * @generated from field: uint32 attempts = 5;
+     */
+    value: number;
+    case: "attempts";
+  } | {
+    /**
+     * A record never becomes a dead letter by failing. It holds up the later records of its key or
+     * partition instead.
+     *
+     * @generated from field: bool unlimited_attempts = 6;
+     */
+    value: boolean;
+    case: "unlimitedAttempts";
+  } | { case: undefined; value?: undefined };
+
+  /**
+   * The delay after the first failure. It doubles up to the second value. Defaults: 1 s and 5 min.
+   *
+   * @generated from field: optional uint32 delay_ms_min = 7;
+   */
+  delayMsMin?: number | undefined;
+
+  /**
+   * @generated from field: optional uint32 delay_ms_max = 8;
+   */
+  delayMsMax?: number | undefined;
+
+  /**
+   * From 1 s to 1 h. Default: 30 s.
+   *
+   * @generated from field: optional uint32 lease_ms = 9;
+   */
+  leaseMs?: number | undefined;
+};
+
+/**
+ * Describes the message log.v1.WorkSettings.
+ * Use `create(WorkSettingsSchema)` to create a new message.
+ */
+export const WorkSettingsSchema: GenMessage<WorkSettings> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 27);
+
+/**
+ * One for each partition.
+ *
+ * @generated from message log.v1.WorkSettings.Offsets
+ */
+export type WorkSettings_Offsets = Message<"log.v1.WorkSettings.Offsets"> & {
+  /**
+   * @generated from field: repeated uint64 offsets = 1;
+   */
+  offsets: bigint[];
+};
+
+/**
+ * Describes the message log.v1.WorkSettings.Offsets.
+ * Use `create(WorkSettings_OffsetsSchema)` to create a new message.
+ */
+export const WorkSettings_OffsetsSchema: GenMessage<WorkSettings_Offsets> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 27, 0);
+
+/**
+ * @generated from enum log.v1.WorkSettings.Edge
+ */
+export const WorkSettings_Edge = {
+  /**
+   * @generated from enum value: EDGE_START = 0;
+   */
+  START: 0,
+
+  /**
+   * @generated from enum value: EDGE_END = 1;
+   */
+  END: 1,
+} as const;
+
+/**
+ * @generated from enum log.v1.WorkSettings.Edge
+ */
+export type WorkSettings_Edge = (typeof WorkSettings_Edge)[keyof typeof WorkSettings_Edge] | UnknownEnum;
+
+/**
+ * Describes the enum log.v1.WorkSettings.Edge.
+ */
+export const WorkSettings_EdgeSchema: GenEnum<WorkSettings_Edge> = /*@__PURE__*/
+  enumDesc(file_log_v1_log, 27, 0);
+
+/**
+ * Which records wait for each other.
+ *
+ * @generated from enum log.v1.WorkSettings.Order
+ */
+export const WorkSettings_Order = {
+  /**
+   * That of the group, and ORDER_KEY for a new one.
+   *
+   * @generated from enum value: ORDER_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * @generated from enum value: ORDER_KEY = 1;
+   */
+  KEY: 1,
+
+  /**
+   * @generated from enum value: ORDER_PARTITION = 2;
+   */
+  PARTITION: 2,
+
+  /**
+   * @generated from enum value: ORDER_NONE = 3;
+   */
+  NONE: 3,
+} as const;
+
+/**
+ * Which records wait for each other.
+ *
+ * @generated from enum log.v1.WorkSettings.Order
+ */
+export type WorkSettings_Order = (typeof WorkSettings_Order)[keyof typeof WorkSettings_Order] | UnknownEnum;
+
+/**
+ * Describes the enum log.v1.WorkSettings.Order.
+ */
+export const WorkSettings_OrderSchema: GenEnum<WorkSettings_Order> = /*@__PURE__*/
+  enumDesc(file_log_v1_log, 27, 1);
+
+/**
+ * @generated from message log.v1.WorkResult
+ */
+export type WorkResult = Message<"log.v1.WorkResult"> & {
+  /**
+   * @generated from field: string lease = 1;
+   */
+  lease: string;
+
+  /**
+   * @generated from field: uint64 offset = 2;
+   */
+  offset: bigint;
+
+  /**
+   * @generated from field: log.v1.WorkResult.Outcome outcome = 3;
+   */
+  outcome: WorkResult_Outcome;
+
+  /**
+   * At most 7 days.
+   *
+   * @generated from field: optional uint32 delay_ms = 4;
+   */
+  delayMs?: number | undefined;
+
+  /**
+   * Why the record failed or is rejected.
+   *
+   * @generated from field: string error = 5;
+   */
+  error: string;
+
+  /**
+   * Only with OUTCOME_DONE. At most 10,000, and 1 MiB, in one call.
+   *
+   * @generated from field: repeated log.v1.WorkOutput outputs = 6;
+   */
+  outputs: WorkOutput[];
+};
+
+/**
+ * Describes the message log.v1.WorkResult.
+ * Use `create(WorkResultSchema)` to create a new message.
+ */
+export const WorkResultSchema: GenMessage<WorkResult> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 28);
+
+/**
+ * What happened to the record at `offset`. The records of the lease below it are done.
+ *
+ * @generated from enum log.v1.WorkResult.Outcome
+ */
+export const WorkResult_Outcome = {
+  /**
+   * Refused.
+   *
+   * @generated from enum value: OUTCOME_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * It is finished. The lease ends if this is its last record.
+   *
+   * @generated from enum value: OUTCOME_DONE = 1;
+   */
+  DONE: 1,
+
+  /**
+   * It used an attempt. The lease ends, and the record waits for `delay_ms` or the backoff.
+   *
+   * @generated from enum value: OUTCOME_FAIL = 2;
+   */
+  FAIL: 2,
+
+  /**
+   * It becomes a dead letter. The lease ends.
+   *
+   * @generated from enum value: OUTCOME_REJECT = 3;
+   */
+  REJECT: 3,
+
+  /**
+   * It used no attempt. The lease ends, and the record waits for `delay_ms`, if there is one.
+   *
+   * @generated from enum value: OUTCOME_RELEASE = 4;
+   */
+  RELEASE: 4,
+
+  /**
+   * Its handler still runs. The time of the lease begins again.
+   *
+   * @generated from enum value: OUTCOME_EXTEND = 5;
+   */
+  EXTEND: 5,
+} as const;
+
+/**
+ * What happened to the record at `offset`. The records of the lease below it are done.
+ *
+ * @generated from enum log.v1.WorkResult.Outcome
+ */
+export type WorkResult_Outcome = (typeof WorkResult_Outcome)[keyof typeof WorkResult_Outcome] | UnknownEnum;
+
+/**
+ * Describes the enum log.v1.WorkResult.Outcome.
+ */
+export const WorkResult_OutcomeSchema: GenEnum<WorkResult_Outcome> = /*@__PURE__*/
+  enumDesc(file_log_v1_log, 28, 0);
+
+/**
+ * A record that is appended together with its result, and therefore once.
+ *
+ * @generated from message log.v1.WorkOutput
+ */
+export type WorkOutput = Message<"log.v1.WorkOutput"> & {
+  /**
+   * @generated from field: log.v1.Record record = 1;
+   */
+  record?: Record | undefined;
+
+  /**
+   * The name of the topic. It cannot be "default".
+   *
+   * @generated from field: string log = 10;
+   */
+  log: string;
+
+  /**
+   * Default: the partition of the key; for a record without a key, any.
+   *
+   * @generated from field: optional uint32 partition = 20;
+   */
+  partition?: number | undefined;
+};
+
+/**
+ * Describes the message log.v1.WorkOutput.
+ * Use `create(WorkOutputSchema)` to create a new message.
+ */
+export const WorkOutputSchema: GenMessage<WorkOutput> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 29);
+
+/**
+ * @generated from message log.v1.WorkResponse
+ */
+export type WorkResponse = Message<"log.v1.WorkResponse"> & {
+  /**
+   * @generated from field: repeated log.v1.Lease leases = 1;
+   */
+  leases: Lease[];
+
+  /**
+   * @generated from field: repeated log.v1.WorkRefusal refused = 2;
+   */
+  refused: WorkRefusal[];
+
+  /**
+   * The unfinished records of the group.
+   *
+   * @generated from field: uint64 lag_records = 3;
+   */
+  lagRecords: bigint;
+
+  /**
+   * @generated from field: uint64 topic_epoch = 20;
+   */
+  topicEpoch: bigint;
+};
+
+/**
+ * Describes the message log.v1.WorkResponse.
+ * Use `create(WorkResponseSchema)` to create a new message.
+ */
+export const WorkResponseSchema: GenMessage<WorkResponse> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 30);
+
+/**
+ * @generated from message log.v1.Lease
+ */
+export type Lease = Message<"log.v1.Lease"> & {
+  /**
+   * The token for results.
+   *
+   * @generated from field: string lease = 1;
+   */
+  lease: string;
+
+  /**
+   * The group's topic, or that of its dead letters after a redrive.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * @generated from field: uint32 partition = 3;
+   */
+  partition: number;
+
+  /**
+   * Of the first record, from 1. The other records are at their first attempt.
+   *
+   * @generated from field: uint32 attempt = 4;
+   */
+  attempt: number;
+
+  /**
+   * At least one, by offset. Erased records leave gaps.
+   *
+   * @generated from field: repeated log.v1.Record records = 5;
+   */
+  records: Record[];
+};
+
+/**
+ * Describes the message log.v1.Lease.
+ * Use `create(LeaseSchema)` to create a new message.
+ */
+export const LeaseSchema: GenMessage<Lease> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 31);
+
+/**
+ * A result that was not applied as it was sent. The worker no longer has the lease.
+ *
+ * @generated from message log.v1.WorkRefusal
+ */
+export type WorkRefusal = Message<"log.v1.WorkRefusal"> & {
+  /**
+   * @generated from field: string lease = 1;
+   */
+  lease: string;
+
+  /**
+   * LEASE_LOST, or why an output cannot be appended. In that case, the record has failed.
+   *
+   * @generated from field: string code = 2;
+   */
+  code: string;
+
+  /**
+   * @generated from field: string message = 3;
+   */
+  message: string;
+
+  /**
+   * @generated from field: map<string, string> details = 4;
+   */
+  details: { [key: string]: string };
+};
+
+/**
+ * Describes the message log.v1.WorkRefusal.
+ * Use `create(WorkRefusalSchema)` to create a new message.
+ */
+export const WorkRefusalSchema: GenMessage<WorkRefusal> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 32);
+
+/**
  * @generated from enum log.v1.Consistency
  */
 export const Consistency = {
@@ -1093,6 +1608,17 @@ export const Log: GenService<{
     methodKind: "unary";
     input: typeof ListTopicsRequestSchema;
     output: typeof ListTopicsResponseSchema;
+  },
+  /**
+   * The call of a consumer's worker: reports results, and takes leases on further records. Answers
+   * when both are committed.
+   *
+   * @generated from rpc log.v1.Log.Work
+   */
+  work: {
+    methodKind: "unary";
+    input: typeof WorkRequestSchema;
+    output: typeof WorkResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_log_v1_log, 0);
