@@ -1,8 +1,11 @@
 /**
  * CRC-32C (Castagnoli), the checksum of a RecordBatch. Reflected polynomial 0x82f63b78 (RFC 3720,
  * appendix B.4). Twelve bytes per step by "slicing" (Kounavis and Berry, 2008). Sixteen are slower
- * in V8, which then runs out of registers.
+ * in V8, which then runs out of registers. Long input is first shortened by WebAssembly, where that
+ * is allowed.
  */
+import { FOLD_BYTES_MAX, FOLD_BYTES_MIN, Folder } from "./crc32c-fold.ts";
+
 const POLYNOMIAL = 0x82f63b78;
 const SLICES = 12;
 
@@ -23,10 +26,30 @@ function makeTable(): Int32Array {
   return table;
 }
 
+/** Null until the first long input; undefined if there is no WebAssembly. */
+let folder: Folder | undefined | null = null;
+
 /** The CRC-32C of `bytes[start, end)`, as an unsigned 32-bit number. */
 export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length): number {
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   let crc = -1;
+  let at = start;
+  while (end - at >= FOLD_BYTES_MIN) {
+    if (folder === null) folder = Folder.create();
+    if (folder === undefined) break;
+    const next = Math.min(end, at + FOLD_BYTES_MAX);
+    folder.fold(crc, new Uint8Array(bytes.buffer, bytes.byteOffset + at, next - at));
+    crc = advance(0, folder.view, folder.start, folder.end);
+    at = next;
+  }
+  if (at < end) {
+    crc = advance(crc, new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength), at, end);
+  }
+  return ~crc >>> 0;
+}
+
+/** The value of the register after the bytes from `start` to `end`. */
+function advance(before: number, view: DataView, start: number, end: number): number {
+  let crc = before;
   let at = start;
   // The word that depends on the previous step comes last, so that the other lookups can run
   // earlier.
@@ -52,7 +75,7 @@ export function crc32c(bytes: Uint8Array, start = 0, end: number = bytes.length)
       (TABLE[2048 | (word >>> 24)] as number);
   }
   for (; at < end; at++) {
-    crc = (crc >>> 8) ^ (TABLE[(crc ^ (bytes[at] as number)) & 255] as number);
+    crc = (crc >>> 8) ^ (TABLE[(crc ^ view.getUint8(at)) & 255] as number);
   }
-  return ~crc >>> 0;
+  return crc;
 }

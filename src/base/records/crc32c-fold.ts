@@ -1,0 +1,77 @@
+/** Runs `crc32c-fold.wat`, which explains the method. */
+import { CRC32C_FOLD_CODE } from "./crc32c-fold-code.ts";
+
+/** Below this size, the table alone is as fast. */
+export const FOLD_BYTES_MIN = 512;
+/** The input is copied in pieces of this size, which stay in the processor's cache. */
+export const FOLD_BYTES_MAX: number = 256 * 1024;
+
+/** The degree of the divisor, and so the size of a remainder in steps. */
+const DEGREE = 209;
+/** With steps of a whole vector, loads are aligned and the division is fastest. */
+const LONG_STEP_BYTES = 16;
+/** From this size on, a division with long steps comes first. */
+const LONG_BYTES_MIN = 3 * DEGREE * LONG_STEP_BYTES;
+
+/** Two areas of the memory, each after 4 KiB that stay zero. A division goes from one to the other. */
+const SMALL_AREA = 4_096;
+const LARGE_AREA = 12_288;
+
+interface FoldExports {
+  readonly memory: { readonly buffer: ArrayBuffer };
+  readonly divide: (message: number, length: number, remainder: number, step: number) => number;
+}
+
+/** The compiler has no declarations of WebAssembly without those of browsers. */
+declare const WebAssembly: {
+  readonly Module: new (code: Uint8Array) => object;
+  readonly Instance: new (module: object) => { readonly exports: FoldExports };
+};
+
+export class Folder {
+  readonly #divide: FoldExports["divide"];
+  readonly #bytes: Uint8Array;
+  /** The memory of the module. */
+  readonly view: DataView;
+  /** Where the result of the last `fold` is in that memory. */
+  start = 0;
+  end = 0;
+
+  private constructor({ memory, divide }: FoldExports) {
+    this.#divide = divide;
+    this.#bytes = new Uint8Array(memory.buffer);
+    this.view = new DataView(memory.buffer);
+  }
+
+  /**
+   * Undefined if the module cannot run: under `--jitless`, a content security policy or a limit of
+   * the address space, or on a processor without vector instructions.
+   */
+  static create(): Folder | undefined {
+    try {
+      const code = Uint8Array.from(atob(CRC32C_FOLD_CODE), (char) => char.charCodeAt(0));
+      return new Folder(new WebAssembly.Instance(new WebAssembly.Module(code)).exports);
+    } catch {
+      return undefined;
+    }
+  }
+
+  /**
+   * Computes bytes that take a CRC register from 0 to the value to which `piece` takes it from `crc`.
+   * The piece has from `FOLD_BYTES_MIN` to `FOLD_BYTES_MAX` bytes.
+   */
+  fold(crc: number, piece: Uint8Array): void {
+    const { view } = this;
+    this.#bytes.set(piece, LARGE_AREA);
+    // The value of the register has the same effect as an XOR into the next four bytes.
+    view.setInt32(LARGE_AREA, view.getInt32(LARGE_AREA, true) ^ crc, true);
+    if (piece.length < LONG_BYTES_MIN) {
+      this.start = SMALL_AREA;
+      this.end = SMALL_AREA + this.#divide(LARGE_AREA, piece.length, SMALL_AREA, 1);
+      return;
+    }
+    const length = this.#divide(LARGE_AREA, piece.length, SMALL_AREA, LONG_STEP_BYTES);
+    this.start = LARGE_AREA;
+    this.end = LARGE_AREA + this.#divide(SMALL_AREA, length, LARGE_AREA, 1);
+  }
+}
