@@ -16,6 +16,15 @@ export * from "./clock.ts";
 export { closable, type ClosableStream } from "./closable-stream.ts";
 export * from "./configuration.ts";
 export { crc32c } from "./records/crc32c.ts";
+export type * from "./consumer/consumer-types.ts";
+export { GroupConsumer } from "./consumer/group-consumer.ts";
+export { checkWholeTopic } from "./consumer/options.ts";
+export {
+  type HandlerSpan,
+  keepAlive,
+  type RunningConsumer,
+  type WorkerPorts,
+} from "./consumer/ports.ts";
 export type * from "./consumer/work.ts";
 export * from "./deque.ts";
 export * from "./entry.ts";

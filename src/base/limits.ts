@@ -155,6 +155,34 @@ export const laneDelayMsMax: number = 7 * 24 * 60 * 60_000;
 /** The part of a handler's error that is stored with its lane. */
 export const laneErrorBytesMax = 256;
 
+/** The handlers of a consumer that run at once, unless the program states another number. */
+export const concurrencyDefault = 10;
+/** The time that `close` waits for handlers. Kubernetes kills a process 30 s after SIGTERM. */
+export const consumerCloseMs = 25_000;
+/** A worker extends its leases so often within their duration, and reports a handler after so many. */
+export const extensionsPerLease = 6;
+export const slowHandlerLeases = 10;
+/** The first run of a worker, the work in later ones, and the interval of results within a run. */
+export const runRecordsFirst = 10;
+export const runMs = 1_000;
+export const runProgressMs = 100;
+/** A worker starts handlers for this time before it lets the event loop turn. */
+export const workerTurnMs = 10;
+/** The wait of a worker's poll, and the shortest interval of polls that return nothing. */
+export const workPollMs = 5_000;
+export const workPollIntervalMsMin = 100;
+/** One attempt of a worker's call, after its wait; and the attempt that ends the last poll. */
+export const workTimeoutMs = 10_000;
+export const workLastPollTimeoutMs = 2_000;
+/** The longest delay before a worker repeats a call; and after `NOT_LEADER`, as elections are short. */
+export const workRetryDelayMsMax = 1_000;
+export const workElectionDelayMsMax = 250;
+/** A worker reports calls that have failed for this time, which is more than an election takes. */
+export const workOutageWarningMs = 5_000;
+/** A worker's warnings about records within an interval. An outage of a database fails all records. */
+export const workerWarningsMax = 10;
+export const workerWarningsIntervalMs = 60_000;
+
 /** Pairs of a group and a topic whose lag is a metric. Others have a smaller one. */
 export const groupLagSeriesMax: number = 200;
 

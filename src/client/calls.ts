@@ -8,6 +8,7 @@ import { ProglogError, Semaphore } from "../base/index.ts";
 import { checkSignal } from "./abort.ts";
 import { withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
+import { Consumers } from "./consume/consumers.ts";
 import * as limits from "./limits.ts";
 import type { ConnectOptions } from "./options.ts";
 import { ProduceGroups } from "./produce/produce-groups.ts";
@@ -28,6 +29,7 @@ export class Calls {
   readonly retry: RetryPolicy;
   readonly followRetry: RetryPolicy;
   readonly groups: ProduceGroups;
+  readonly consumers: Consumers;
   readonly counts: PartitionCounts;
   readonly unnamed: UnnamedPartitions;
   /** Separate limits, so that unanswered appends do not delay reads. */
@@ -41,6 +43,7 @@ export class Calls {
     checkTimeout(options.timeoutMs);
     this.connection = new Connection(address, options);
     this.groups = new ProduceGroups(this.connection);
+    this.consumers = new Consumers(this.connection);
     this.counts = new PartitionCounts(this);
     this.unnamed = new UnnamedPartitions(this.connection, this.counts);
     this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, limits.timerMsMax);

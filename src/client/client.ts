@@ -164,8 +164,16 @@ export class Client extends Topic implements AsyncDisposable {
     );
   }
 
-  /** Closes the connections. Calls that are still running fail with `CLOSED`. */
-  async close(): Promise<void> {
+  /**
+   * Closes the running consumers like their own `close`, and then the connections. Calls that are still
+   * running fail with `CLOSED`.
+   */
+  close(): Promise<void> {
+    const { consumers } = this.#calls;
+    return consumers.areRunning ? consumers.close(() => this.#disconnect()) : this.#disconnect();
+  }
+
+  async #disconnect(): Promise<void> {
     const { connection, counts, unnamed } = this.#calls;
     connection.endCalls();
     counts.close();

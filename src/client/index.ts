@@ -34,7 +34,8 @@
  * other servers of the cluster. It sends appends to the leader and reads to the followers, and
  * follows changes of the cluster. A plain gRPC channel can do the same with `proglog://host:port`.
  *
- * It has no consumer groups and no transactions.
+ * `topic.consumer(group)` is a worker whose progress the servers store (`base/consumer`). There are no
+ * transactions.
  */
 export type {
   ClusterMember,
@@ -55,11 +56,19 @@ export type {
 export { type ErrorCode, type ErrorDetails, ProglogError } from "../base/index.ts";
 export type {
   ClosableStream,
+  Consumer,
+  ConsumerCloseOptions,
+  ConsumerErrorListener,
+  ConsumerOptions,
+  ConsumerOrder,
+  ConsumerStart,
+  Delivery,
   PartitionInfo,
   ProducerRecord,
   RecordHeader,
   RecordInput,
   ReclaimStatus,
+  RunOptions,
   TopicInfo,
   TopicSettings,
 } from "../base/index.ts";
@@ -73,6 +82,7 @@ export type {
 } from "./topics/administration.ts";
 export { type PartitionOffsets, WholeTopic } from "./topics/whole-topic.ts";
 export type { TopicStream } from "./consume/topic-stream.ts";
+export type { TypedDelivery } from "./typed/typed-consumer.ts";
 export type { TypedTopic, TypedTopicStream } from "./typed/typed-topic.ts";
 export { bytes, type Codec, json, type JsonValue, text } from "./typed/codec.ts";
 export { ClusterClient } from "./cluster.ts";

@@ -10,6 +10,8 @@ import {
 import {
   closable,
   type ClosableStream,
+  type Consumer,
+  type ConsumerOptions,
   DEFAULT_TOPIC,
   type ProducerRecord,
   readError,
@@ -170,6 +172,14 @@ export class Topic {
   /** Opens a producer, which packs records into batches. Close it before the client. */
   producer(options: ProducerOptions = {}): Producer {
     return new Producer(this.#calls, this.#target, options);
+  }
+
+  /**
+   * A worker of the group, whose progress the servers store. It covers all partitions, so it throws if
+   * one was selected. Nothing is sent before `run` or a `for await` loop.
+   */
+  consumer(group: string, options: ConsumerOptions = {}): Consumer {
+    return this.#calls.consumers.open(this.#target, group, options);
   }
 
   /** The log with JSON values, without validation. */

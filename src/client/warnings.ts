@@ -1,8 +1,12 @@
 import { Warnings } from "../base/index.ts";
 
-/** Process warnings of the type `ProglogWarning`. */
+/** Emits a process warning of the type `ProglogWarning`. */
+export function warn(text: string): void {
+  process.emitWarning(text, "ProglogWarning");
+}
+
 export function processWarnings(): Warnings {
-  return new Warnings((text) => process.emitWarning(text, "ProglogWarning"));
+  return new Warnings(warn);
 }
 
 const warnings = processWarnings();

@@ -4,7 +4,14 @@ import { unknownOptions } from "./unknown-options.ts";
 
 const FIELDS: readonly string[] = ["value", "key", "headers", "timestampMs"];
 /** A program that appends a record which it has read does not expect these to be kept. */
-const FIELDS_OF_READ: readonly string[] = ["offset", "term", "topic", "partition", "isValid"];
+const FIELDS_OF_READ: readonly string[] = [
+  "offset",
+  "term",
+  "topic",
+  "partition",
+  "isValid",
+  "attempt",
+];
 
 /**
  * Warnings about input that is ignored. Such input is no error, because released versions accepted it.
@@ -64,7 +71,7 @@ export class Warnings {
 }
 
 /** A sentence with a leading space; empty if no known word is similar. */
-function didYouMean(word: string, known: Iterable<string>): string {
+export function didYouMean(word: string, known: Iterable<string>): string {
   const similar = nearest(word, known);
   return similar === undefined ? "" : ` Did you mean "${similar}"?`;
 }

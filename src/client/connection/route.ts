@@ -9,14 +9,15 @@ export type Route = "leader" | "follower" | "any";
 export const ROUTE_KEY = "proglog.route";
 
 /**
- * Appends go to the leader, and reads to followers. `GetOffsets` also goes to followers: on a
+ * Appends and the calls of consumers go to the leader, and reads to followers. `GetOffsets` also goes to followers: on a
  * learner that is still copying the log, the log would seem too short. Other calls go to any
  * server.
  */
 export function routeOf(path: string): Route {
   const [, service, method = ""] = path.split("/");
   if (service !== LOG_SERVICE) return "any";
-  if (method.startsWith("Produce") || method === "CreateProducer") return "leader";
+  if (method.startsWith("Produce") || method === "CreateProducer" || method === "Work")
+    return "leader";
   return method.startsWith("Consume") || method === "GetOffsets" ? "follower" : "any";
 }
 

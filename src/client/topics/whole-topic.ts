@@ -1,5 +1,7 @@
 import type { Offsets, RequestedTarget } from "../../api/index.ts";
 import {
+  type Consumer,
+  type ConsumerOptions,
   partitionOfKey,
   type ProducerRecord,
   reading,
@@ -91,6 +93,11 @@ export class WholeTopic {
   records(options: TopicRecordsOptions = {}): TopicStream {
     warnOfUnknown("records() of a whole topic", options, RECORDS_OPTIONS);
     return new TopicStream(this.#calls, this.name, options);
+  }
+
+  /** The same as `Topic.consumer`. */
+  consumer(group: string, options: ConsumerOptions = {}): Consumer {
+    return this.#calls.consumers.open({ log: this.name }, group, options);
   }
 
   /** Like `Topic.offsets`, for each partition, in the order of their numbers. */

@@ -1,6 +1,8 @@
 import {
   closable,
   type ClosableStream,
+  type Consumer,
+  type ConsumerOptions,
   located,
   type ProducerRecord,
   ProglogError,
@@ -18,6 +20,7 @@ import type { Ack, Sent } from "../produce/pending-batch.ts";
 import type { Producer, ProducerOptions } from "../produce/producer.ts";
 import { warnOfUnknown } from "../warnings.ts";
 import type { Codec } from "./codec.ts";
+import { type Consumable, TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
 
 /** The log of bytes below a typed log. */
 export interface BytesLog {
@@ -58,11 +61,11 @@ export interface ValuesOptions extends RecordsOptions {
  * fail validation are returned as invalid, and reading continues.
  */
 export class TypedLog<Input, Output = Input> {
-  readonly #log: BytesLog;
+  readonly #log: BytesLog & Consumable;
   readonly #codec: Codec<Input, Output>;
 
   /** @private Made by `Client.typed`. */
-  constructor(log: BytesLog, codec: Codec<Input, Output>) {
+  constructor(log: BytesLog & Consumable, codec: Codec<Input, Output>) {
     this.#log = log;
     this.#codec = codec;
   }
@@ -80,6 +83,11 @@ export class TypedLog<Input, Output = Input> {
   /** Like `Client.producer`. */
   producer(options: ProducerOptions = {}): TypedProducer<Input> {
     return new TypedProducer(this.#log.producer(options), this.#codec);
+  }
+
+  /** Like `Topic.consumer`. An invalid record becomes a dead letter, and goes to `onError`. */
+  consumer(group: string, options: ConsumerOptions = {}): Consumer<TypedDelivery<Output>> {
+    return new TypedConsumer(this.#log.consumer(group, options), this.#codec);
   }
 
   /** Like `Client.read`. An invalid record is returned, not thrown. */

@@ -1,10 +1,17 @@
-import { closable, type ClosableStream, type ProducerRecord } from "../../base/index.ts";
+import {
+  closable,
+  type ClosableStream,
+  type Consumer,
+  type ConsumerOptions,
+  type ProducerRecord,
+} from "../../base/index.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { TopicStream } from "../consume/topic-stream.ts";
 import type { TopicProduceAnswer, TopicRecordsOptions } from "../options.ts";
 import type { TopicAck } from "../produce/pending-batch.ts";
 import type { Producer, ProducerOptions } from "../produce/producer.ts";
 import type { Codec } from "./codec.ts";
+import { type Consumable, TypedConsumer, type TypedDelivery } from "./typed-consumer.ts";
 import {
   decoded,
   encode,
@@ -17,7 +24,7 @@ import {
 } from "./typed-log.ts";
 
 /** The `WholeTopic` below a typed one. */
-interface BytesTopic {
+interface BytesTopic extends Consumable {
   produce(record: ProducerRecord, options: CallOptions): Promise<TopicProduceAnswer>;
   producer(options: ProducerOptions): Producer<TopicAck>;
   records(options: TopicRecordsOptions): TopicStream;
@@ -47,6 +54,10 @@ export class TypedTopic<Input, Output = Input> {
 
   producer(options: ProducerOptions = {}): TypedProducer<Input, TopicAck> {
     return new TypedProducer(this.#topic.producer(options), this.#codec);
+  }
+
+  consumer(group: string, options: ConsumerOptions = {}): Consumer<TypedDelivery<Output>> {
+    return new TypedConsumer(this.#topic.consumer(group, options), this.#codec);
   }
 
   records(options: TopicRecordsOptions = {}): TypedTopicStream<TypedRecord<Output>> {

@@ -1,0 +1,48 @@
+/** What a worker needs from its client, or from the simulator. */
+import type { Clock } from "../clock.ts";
+import { timerMsMax } from "../limits.ts";
+import type { Random } from "../random.ts";
+import type { ProducerRecord, RecordInput } from "../records/append.ts";
+import type { Delivery } from "./consumer-types.ts";
+import type { WorkRequest, WorkResponse } from "./work.ts";
+
+export interface WorkerPorts {
+  /** One attempt. The worker repeats calls, and aborts the signal when it has waited long enough. */
+  work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse>;
+  readonly clock: Clock;
+  readonly random: Random;
+  /** Calls back after pending I/O. Default: a timer of 0 ms. */
+  readonly nextTurn?: ((callback: () => void) => void) | undefined;
+  warn(text: string): void;
+  /** Encodes the strings of an output. Throws `INVALID_ARGUMENT`. */
+  inBytes(record: ProducerRecord): RecordInput;
+  /** Called when a consumer starts. The returned function is called when it has ended. */
+  readonly started?: ((consumer: RunningConsumer) => () => void) | undefined;
+  /** Starts the span of a handler; undefined if the program does not trace. */
+  readonly trace?: ((record: Delivery, group: string) => HandlerSpan | undefined) | undefined;
+}
+
+export interface RunningConsumer {
+  /** `Consumer.close`. It can resolve before the consumer has ended. */
+  close(): Promise<void>;
+}
+
+export interface HandlerSpan {
+  /** Calls the handler with this span as the active one. */
+  within(call: () => unknown): unknown;
+  /** The output with the headers that continue the trace. */
+  carriedBy(output: RecordInput): RecordInput;
+  /** `failure` is the message of the handler's error. */
+  end(failure: string | undefined): void;
+}
+
+export function nextTurn(ports: WorkerPorts, callback: () => void): void {
+  if (ports.nextTurn === undefined) ports.clock.after(0, callback);
+  else ports.nextTurn(callback);
+}
+
+/** Keeps the process alive, which the timers of a `Clock` do not, until the result is called. */
+export function keepAlive(): () => void {
+  const timer = setInterval(() => undefined, timerMsMax);
+  return () => clearInterval(timer);
+}

@@ -1,0 +1,82 @@
+import { context, ROOT_CONTEXT } from "@opentelemetry/api";
+import { decodeWorkResponse, encodeWorkRequest, type RequestedTarget } from "../../api/index.ts";
+import {
+  checkWholeTopic,
+  type Consumer,
+  type ConsumerOptions,
+  DEFAULT_TOPIC,
+  GroupConsumer,
+  keepAlive,
+  type RunningConsumer,
+  systemClock,
+  systemRandom,
+  type WorkerPorts,
+  type WorkRequest,
+  type WorkResponse,
+} from "../../base/index.ts";
+import { inBytes } from "../arguments.ts";
+import type { Connection } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { warn } from "../warnings.ts";
+import { startHandlerSpan } from "./handler-span.ts";
+
+/** The consumers of a client. Their calls take no turns with its other calls. */
+export class Consumers {
+  readonly #connection: Connection;
+  readonly #ports: WorkerPorts;
+  readonly #running = new Set<RunningConsumer>();
+  #afterLast: (() => void) | undefined;
+
+  constructor(connection: Connection) {
+    this.#connection = connection;
+    this.#ports = {
+      work: (request, signal) => this.#work(request, signal),
+      clock: systemClock,
+      random: systemRandom,
+      nextTurn: (callback) => void setImmediate(callback),
+      warn,
+      inBytes,
+      started: (consumer) => this.#started(consumer),
+      trace: startHandlerSpan,
+    };
+  }
+
+  get areRunning(): boolean {
+    return this.#running.size > 0;
+  }
+
+  open({ log, partition }: RequestedTarget, group: string, options: ConsumerOptions): Consumer {
+    checkWholeTopic(partition);
+    return new GroupConsumer(this.#ports, log || DEFAULT_TOPIC, group, options);
+  }
+
+  /**
+   * Closes the running consumers, and then calls `disconnect`. Like `Consumer.close`, it does not wait for
+   * a handler that may be its caller. `disconnect` then follows later, because the result must be sent.
+   */
+  async close(disconnect: () => Promise<void>): Promise<void> {
+    await Promise.all(Array.from(this.#running, (consumer) => consumer.close()));
+    if (this.areRunning) this.#afterLast = () => void disconnect();
+    else await disconnect();
+  }
+
+  #started(consumer: RunningConsumer): () => void {
+    const release = keepAlive();
+    this.#running.add(consumer);
+    // It was started while the client closes.
+    if (this.#afterLast !== undefined) queueMicrotask(() => void consumer.close());
+    return () => {
+      release();
+      this.#running.delete(consumer);
+      if (!this.areRunning) this.#afterLast?.();
+    };
+  }
+
+  #work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse> {
+    const options = { signal, timeoutMs: request.waitMs + limits.workTimeoutMs };
+    // A call serves many records, so it is no part of the trace of the handler that finished last.
+    return context.with(ROOT_CONTEXT, () =>
+      this.#connection.unary("Work", encodeWorkRequest(request), decodeWorkResponse, options),
+    );
+  }
+}
