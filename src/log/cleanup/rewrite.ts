@@ -3,7 +3,7 @@ import type { Entry } from "../../base/index.ts";
 import type { Disk } from "../disk/disk.ts";
 import { isEmptied, packRun, runBytes, withoutRemoved } from "../format/emptied-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
-import { frameBytes, writeEntry } from "../format/entry.ts";
+import { frameBytes, writeEntry, withPayload } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import { Replacement } from "../segment/replacement.ts";
 import type { CheckedFile, Pause } from "../segment/replacement.ts";
@@ -95,7 +95,7 @@ class EntryWriter {
     } else {
       const isOther = this.#run[0]?.term !== entry.term;
       if (isOther || this.#runBytes + bytes > limits.emptiedRunBytesWanted) this.#endRun();
-      this.#run.push({ ...entry, payload: new Uint8Array(entry.payload) });
+      this.#run.push(withPayload(entry, new Uint8Array(entry.payload)));
       this.#runBytes += bytes;
     }
     this.#cursor = cursorAfter(entry);

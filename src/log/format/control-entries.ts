@@ -36,8 +36,11 @@ export function controlAfter(control: Control, entry: Entry): Control {
       return { ...control, logStart: decodeLogStart(entry.payload) };
     case ENTRY_TYPE.featureLevel:
       return { ...control, featureLevel: getU32(entry.payload, 0) };
-    case ENTRY_TYPE.topicRecords:
-      return { ...control, topicBytes: (control.topicBytes ?? 0) + entry.payload.length };
+    case ENTRY_TYPE.topicRecords: {
+      const { configuration, configurationIndex, featureLevel, logStart } = control;
+      const topicBytes = (control.topicBytes ?? 0) + entry.payload.length;
+      return { configuration, configurationIndex, featureLevel, logStart, topicBytes };
+    }
     case ENTRY_TYPE.records:
     case ENTRY_TYPE.noop:
     case ENTRY_TYPE.producerCreated:

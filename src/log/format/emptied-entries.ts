@@ -11,6 +11,7 @@ import {
 } from "../../base/index.ts";
 import type { Entry, EntryType } from "../../base/index.ts";
 import * as limits from "../limits.ts";
+import { withPayload } from "./entry.ts";
 import { DEFAULT_PARTITION, encodeParts, offsetsOf, partsOf } from "./topic-entry.ts";
 import type { PartitionId } from "./topic-entry.ts";
 
@@ -26,16 +27,17 @@ export function withoutRemoved(entry: Entry, isRemoved: IsRemoved): Entry {
   const { type, payload, baseOffset, recordCount } = entry;
   if (type === ENTRY_TYPE.records) {
     const goes = !isEmptiedBatch(payload) && isRemoved(DEFAULT_PARTITION, baseOffset + recordCount);
-    return goes ? { ...entry, payload: emptyBatch(payload) } : entry;
+    return goes ? withPayload(entry, emptyBatch(payload)) : entry;
   }
   if (type !== ENTRY_TYPE.topicRecords) return entry;
   const parts = partsOf(payload);
   const left = parts.map((part) => {
     const goes = !isEmptiedBatch(part.batch) && isRemoved(part, offsetsOf(part.batch).to);
-    return goes ? { ...part, batch: emptyBatch(part.batch, part.formerBytes) } : part;
+    const { topicId, partition, batch, formerBytes } = part;
+    return goes ? { topicId, partition, batch: emptyBatch(batch, formerBytes), formerBytes } : part;
   });
   const isSame = left.every((part, i) => part === parts[i]);
-  return isSame ? entry : { ...entry, payload: encodeParts(left) };
+  return isSame ? entry : withPayload(entry, encodeParts(left));
 }
 
 /** Whether an entry had records, and all of them are removed. */

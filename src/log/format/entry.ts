@@ -259,3 +259,9 @@ export function assertEntry(entry: Entry): void {
     "the payload is one batch, or parts of about the same size",
   );
 }
+
+/** The same entry with another payload. */
+export function withPayload(entry: Entry, payload: Uint8Array): Entry {
+  const { index, term, type, baseOffset, appendedAt, recordCount } = entry;
+  return { index, term, type, baseOffset, appendedAt, recordCount, payload };
+}

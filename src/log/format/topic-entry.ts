@@ -272,12 +272,15 @@ export function decodeRemovals(payload: Uint8Array): {
   const removals: Removal[] = [];
   const erasures: Erasure[] = [];
   for (let at = 0; at < payload.length; at += REMOVAL_BYTES) {
-    const id = { topicId: safe(getU64(payload, at)), partition: getU32(payload, at + 8) };
+    const topicId = safe(getU64(payload, at));
+    const partition = getU32(payload, at + 8);
     const first = safe(getU64(payload, at + 16));
     const second = safe(getU64(payload, at + 24));
     const kind = getU32(payload, at + 12);
-    if (kind === REMOVAL_KIND.before) removals.push({ ...id, offset: first, removedBytes: second });
-    else if (kind === REMOVAL_KIND.erasure) erasures.push({ ...id, from: first, to: second });
+    if (kind === REMOVAL_KIND.before)
+      removals.push({ topicId, partition, offset: first, removedBytes: second });
+    else if (kind === REMOVAL_KIND.erasure)
+      erasures.push({ topicId, partition, from: first, to: second });
     else throw malformed("a removal entry has an unknown kind");
   }
   return { removals, erasures };

@@ -191,10 +191,9 @@ export class Reader {
   ): Promise<DamagedRange | undefined> {
     let lost: DamagedRange | undefined;
     let gap = false;
-    const begin =
-      row === undefined ? {} : { position: row.position, cursor: cursorOf(row, segment) };
     await segment.scan({
-      ...begin,
+      position: row?.position ?? 0,
+      cursor: row === undefined ? segment.start : cursorOf(row, segment),
       chunkBytes: Math.max(search.chunkBytes, 4096),
       enough: search.hasSome,
       onEntry: (entry) => {

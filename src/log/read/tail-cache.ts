@@ -42,7 +42,8 @@ export class TailCache {
     } else if (type === ENTRY_TYPE.topicRecords) {
       for (const part of partsOf(payload)) {
         const { batch } = part;
-        this.#add({ index, ...offsetsOf(batch), batch, partition: this.#partitionFor(part) });
+        const { from, to } = offsetsOf(batch);
+        this.#add({ index, from, to, batch, partition: this.#partitionFor(part) });
       }
     }
   }

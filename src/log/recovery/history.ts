@@ -2,6 +2,7 @@ import { decodeConfiguration, ENTRY_TYPE } from "../../base/index.ts";
 import type { Configuration, Entry } from "../../base/index.ts";
 import { controlAfter, controlOf } from "../format/control-entries.ts";
 import type { Control, SideState } from "../format/control-entries.ts";
+import { withPayload } from "../format/entry.ts";
 import { decodeLogStart } from "../format/log-start.ts";
 import type { LogStart } from "../format/log-start.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -142,7 +143,7 @@ export async function topicsBefore(
         if (entry.index <= upToIndex) table.apply(entry);
         // Copied, because the payload is a view of a larger buffer.
         else if (changesTopicTable(entry))
-          later.push({ ...entry, payload: new Uint8Array(entry.payload) });
+          later.push(withPayload(entry, new Uint8Array(entry.payload)));
         return undefined;
       },
     });

@@ -12,6 +12,7 @@ import {
 } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import { isUnreadable } from "../../compression/index.ts";
+import { withPayload } from "../format/entry.ts";
 import { eraseRecords } from "../format/erased-batch.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import {
@@ -279,7 +280,7 @@ export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<En
   const { type, payload } = entry;
   const isConcerned = (id: PartitionId, batch: Uint8Array): boolean =>
     !isEmptiedBatch(batch) && erasures.within(id, offsetsOf(batch)).length > 0;
-  const copy = (): Entry => ({ ...entry, payload: payload.slice() });
+  const copy = (): Entry => withPayload(entry, payload.slice());
   if (type === ENTRY_TYPE.records) {
     return isConcerned(DEFAULT_PARTITION, payload) ? recordsWithout(copy(), erasures) : undefined;
   }
@@ -289,18 +290,19 @@ export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<En
 }
 
 async function recordsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
-  return { ...entry, payload: await eraseIn(DEFAULT_PARTITION, entry.payload, erasures) };
+  return withPayload(entry, await eraseIn(DEFAULT_PARTITION, entry.payload, erasures));
 }
 
 async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
   const parts = await Promise.all(
     partsOf(entry.payload).map(async (part) => {
       const batch = await eraseIn(part, part.batch, erasures);
-      return { ...part, batch, formerBytes: formerPartBytes(part) };
+      const { topicId, partition } = part;
+      return { topicId, partition, batch, formerBytes: formerPartBytes(part) };
     }),
   );
   const payload = encodeParts(parts);
-  if (payload.length <= limits.entryPayloadBytesMax) return { ...entry, payload };
+  if (payload.length <= limits.entryPayloadBytesMax) return withPayload(entry, payload);
   const message = `without its erased records, entry ${entry.index} is too large`;
   throw new ProglogError("UNSUPPORTED_COMPRESSION", message);
 }
