@@ -22,6 +22,12 @@ export const indexIntervalEntries = 1_000;
 export const indexCacheBytesMax: number = 64 * MiB;
 /** Segment files that are open for reading. */
 export const openSegmentsMax = 64;
+/**
+ * Segments that all readers of a log together read ahead, each with one disk call at a time. While
+ * the log is written to, they leave one of libuv's four threads for fsyncs.
+ */
+export const segmentsAheadMax = 12;
+export const segmentsAheadWhileWritingMax = 3;
 /** Bytes per read when a whole segment is scanned. */
 export const scanChunkBytes: number = 1 * MiB;
 /** A segment's side or index file; larger files are invalid. */

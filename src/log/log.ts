@@ -109,9 +109,9 @@ export class Log implements AsyncDisposable {
     this.#ages = new SegmentAges(options, this.#segments.active.end.appendedAt);
     this.#tail = new TailCache(options.tailCacheBytesMax);
     this.#reader = new Reader(this.#segments, this.#tail);
-    this.#topicReader = new TopicReader(this.#segments);
+    this.#topicReader = new TopicReader(this.#segments, () => this.#appender.isBusy);
     this.#topicRetention = new TopicRetention(this.#segments, this.#committed);
-    this.#batchRetention = new BatchRetention(this.#segments, this.#committed);
+    this.#batchRetention = new BatchRetention(this.#segments, this.#committed, this.#topicReader);
     this.#committed.restore(state.topics.encode(), found.end.index - 1);
     this.#space = new SpaceGuard(options);
     this.#scrub = new Scrub(options, this.#segments, this.#repairLock);

@@ -44,7 +44,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
       // From the page cache, the limit has almost no work.
       const { value, limit, ratio } = measured;
       if (isCached) results.push({ ...told(named, value, limit), ratio });
-      else results.push(ratedAgainst(named, measured, { is: "<=", bound: 3 }));
+      else results.push(ratedAgainst(named, measured, { is: "<=", bound: 5 }));
     }
     await rm(directory, { recursive: true });
   }

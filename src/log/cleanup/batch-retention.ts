@@ -9,7 +9,7 @@ import { comparePartitions, DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId, Removal } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import { readTwice } from "../read/reader.ts";
-import { TopicReader } from "../read/topic-reader.ts";
+import type { TopicReader } from "../read/topic-reader.ts";
 import type { FoundBatch } from "../read/topic-reader.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -80,10 +80,10 @@ export class BatchRetention {
   #resumeAfter: PartitionId = DEFAULT_PARTITION;
   #passes = 0;
 
-  constructor(segments: SegmentList, committed: CommittedTopics) {
+  constructor(segments: SegmentList, committed: CommittedTopics, reader: TopicReader) {
     this.#segments = segments;
     this.#committed = committed;
-    this.#reader = new TopicReader(segments);
+    this.#reader = reader;
   }
 
   async planRemovals({ olderThan, mayContinue }: BatchRetentionPass): Promise<Removal[]> {

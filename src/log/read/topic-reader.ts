@@ -30,6 +30,7 @@ import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { withoutErased } from "../topics/erasures.ts";
 import type { Partition, TopicRow } from "../topics/topic-table.ts";
+import { AheadBudget, ReadAhead } from "./read-ahead.ts";
 import { readTwice } from "./reader.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
 import type { TailCache } from "./tail-cache.ts";
@@ -42,6 +43,8 @@ const GAP_BYTES_MAX = 64 * 1024;
 const RUN_BYTES_MAX = 256 * 1024;
 /** Runs of rows that are read concurrently. */
 const RUNS_MAX = 8;
+/** After this many segments without a batch, a binary search for the next one is cheaper. */
+const EMPTY_SEGMENTS_MAX = 8;
 
 export interface FoundBatch {
   readonly from: number;
@@ -66,8 +69,10 @@ interface TopicReadOptions extends ReadBatchesOptions {
  */
 export class TopicReader {
   readonly #segments: SegmentList;
+  readonly #aheadBudget: AheadBudget;
 
-  constructor(segments: SegmentList) {
+  constructor(segments: SegmentList, isWriting: () => boolean) {
+    this.#aheadBudget = new AheadBudget(isWriting);
     this.#segments = segments;
   }
 
@@ -79,19 +84,33 @@ export class TopicReader {
   async read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
     if (offset >= options.limitOffset) return [];
     const found = new Found(offset, options);
-    let segment = await this.segmentWith(id, offset);
-    while (segment !== undefined && !found.isFull) {
-      const before = found.next;
-      await this.#readSegment(segment, id, found);
-      if (found.hasGap) break;
-      // The next segment usually continues the partition, unless it is rarely written to.
-      const other =
-        found.next > before
-          ? this.#segments.after(segment)
-          : await this.segmentWith(id, found.next);
-      segment = (other?.firstIndex ?? 0) > segment.firstIndex ? other : undefined;
-    }
+    const first = await this.segmentWith(id, offset);
+    if (first !== undefined) await this.#readSegment(first, id, found);
+    if (first !== undefined && found.wantsMore) await this.#readAfter(first, id, found);
     return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
+  }
+
+  /** Continues in later segments. While each has only a few batches, several are read at once. */
+  async #readAfter(first: Segment, id: PartitionId, found: Found): Promise<void> {
+    const ahead = new ReadAhead(this.#segments, this.#aheadBudget, (segment) =>
+      segment.reading(() => readSparse(segment, id, found)),
+    );
+    try {
+      for (let last = first, emptySegments = 0; found.wantsMore;) {
+        const isFar = emptySegments >= EMPTY_SEGMENTS_MAX;
+        const segment = isFar ? await this.segmentWith(id, found.next) : this.#segments.after(last);
+        if (segment === undefined || segment.firstIndex <= last.firstIndex) return;
+        const before = found.next;
+        const sparse = await ahead.take(segment);
+        sparse?.batches.every((batch) => found.take(batch));
+        if (sparse?.isComplete === true) ahead.widen();
+        else if (found.wantsMore) await this.#readSegment(segment, id, found);
+        emptySegments = found.next > before ? 0 : emptySegments + 1;
+        last = segment;
+      }
+    } finally {
+      await ahead.drop();
+    }
   }
 
   async #readSegment(segment: Segment, id: PartitionId, found: Found): Promise<void> {
@@ -104,8 +123,9 @@ export class TopicReader {
    * below it.
    */
   async segmentWith(id: PartitionId, offset: number): Promise<Segment | undefined> {
+    const hint = {};
     return lastThat(this.#segments.all, id, async (segment) =>
-      endsBy(await segment.rowBefore(id), offset),
+      endsBy(await segment.rowBefore(id, hint), offset),
     );
   }
 
@@ -205,9 +225,9 @@ class Found {
     return this.#next + (this.roomBytes * (this.#next - first.from)) / this.#bytes;
   }
 
-  /** Whether no more batches are wanted. */
-  get isFull(): boolean {
-    return this.#isFull;
+  /** Whether there is room, and the next batch can continue those that were found. */
+  get wantsMore(): boolean {
+    return !this.#isFull && !this.#hasGap;
   }
 
   /** Whether damaged data was seen, or a batch is missing. */
@@ -281,6 +301,33 @@ async function readSegment(segment: Segment, id: PartitionId, found: Found): Pro
     }
     if (rows.length < ROWS_MAX || found.next === before) return;
   }
+}
+
+interface SparseRead {
+  readonly batches: readonly FoundBatch[];
+  /** Whether the segment has no further batches of the partition. */
+  readonly isComplete: boolean;
+}
+
+/**
+ * The batches of a segment that has only a few, as far as `found` has room now. It makes one disk
+ * call at a time, and leaves damage and missing indexes to `readSegment`.
+ */
+async function readSparse(segment: Segment, id: PartitionId, found: Found): Promise<SparseRead> {
+  const batches: FoundBatch[] = [];
+  const rows = await segment.indexedPartRows(id, found.next, RUNS_MAX + 1);
+  if (rows === undefined || rows.length > RUNS_MAX) return { batches, isComplete: false };
+  let bytes = 0;
+  for (const run of runsOf(rows)) {
+    if (!found.wantsMore || bytes >= found.roomBytes) return { batches, isComplete: false };
+    const read = await readRun(segment, run, id, found);
+    if (read.isDamaged) return { batches, isComplete: false };
+    for (const each of read.batches) {
+      batches.push(each);
+      bytes += each.batch.length;
+    }
+  }
+  return { batches, isComplete: true };
 }
 
 /**

@@ -312,6 +312,19 @@ function rowsIn(page: Uint8Array): number {
   return getU32(page, ROWS_AT);
 }
 
+type Readable = Pick<DiskFile, "read" | "size">;
+
+/** Reads a file of less than `PAGES_PER_WRITE` pages at once. Returns a larger one as it is. */
+export async function inMemoryIfSmall(file: Readable): Promise<Readable> {
+  const bytes = Buffer.allocUnsafeSlow(PAGES_PER_WRITE * PAGE_BYTES);
+  const length = await file.read(bytes, 0);
+  if (length === bytes.length) return file;
+  return {
+    size: () => Promise.resolve(length),
+    read: (into, position) => Promise.resolve(bytes.copy(into, 0, position, length)),
+  };
+}
+
 /** The directory of a `.parts` file, in memory. The rows are read from the file when needed. */
 export class PartsFile {
   readonly #directory: Uint8Array;
@@ -323,7 +336,7 @@ export class PartsFile {
   }
 
   /** Returns undefined if the file is damaged or belongs to a segment of another length. */
-  static async open(file: DiskFile, segmentBytes: number): Promise<PartsFile | undefined> {
+  static async open(file: Readable, segmentBytes: number): Promise<PartsFile | undefined> {
     const pages = ((await file.size()) - TRAILER_BYTES) / (PAGE_BYTES + ROW_BYTES);
     if (!Number.isSafeInteger(pages) || pages < 0) return undefined;
     const bytes = new Uint8Array(pages * ROW_BYTES + TRAILER_BYTES);
@@ -338,7 +351,7 @@ export class PartsFile {
   }
 
   /** A page with a verified checksum; undefined if it is damaged. */
-  async page(file: DiskFile, page: number): Promise<Uint8Array | undefined> {
+  async page(file: Readable, page: number): Promise<Uint8Array | undefined> {
     assert(page < this.pages, "the page is in the file");
     const bytes = new Uint8Array(PAGE_BYTES);
     const read = await file.read(bytes, page * PAGE_BYTES);
@@ -363,7 +376,7 @@ export class PartsFile {
 
   /** Like `PartsIndex.rowsFrom`; undefined if a page is damaged. */
   async rowsFrom(
-    file: DiskFile,
+    file: Readable,
     id: PartitionId,
     offset: number,
     count: number,

@@ -53,6 +53,7 @@ export class SegmentList {
     return this.#segments.findLast(isBefore) ?? this.first;
   }
 
+  /** The next segment; the first one if this one was removed. */
   after(segment: Segment): Segment | undefined {
     return this.#segments[this.#segments.indexOf(segment) + 1];
   }

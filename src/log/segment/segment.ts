@@ -12,7 +12,7 @@ import type { ResolvedLogOptions } from "../options.ts";
 import { topicsIn } from "../topics/log-state.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
 import { Indexes } from "./indexes.ts";
-import { PartsFile, PartsIndex } from "./parts-index.ts";
+import { inMemoryIfSmall, PartsFile, PartsIndex } from "./parts-index.ts";
 import type { PartRow } from "./parts-index.ts";
 import { ReadGate } from "./read-gate.ts";
 import { cursorAfter, scanSegment } from "./scan.ts";
@@ -26,6 +26,7 @@ import {
 } from "./segment-files.ts";
 import type { SegmentExtension } from "./segment-files.ts";
 import { findTopicRow, TopicRows } from "./side-search.ts";
+import type { RowHint } from "./side-search.ts";
 
 export interface SegmentDeps {
   readonly disk: Disk;
@@ -53,6 +54,7 @@ export class Segment {
   readonly directory: string;
   readonly #disk: Disk;
   readonly #files: FilePool;
+  readonly #paths: Partial<Record<SegmentExtension, string>> = {};
   #sizeBytes: number;
   #end: Cursor;
   #indexes: Indexes | undefined;
@@ -115,7 +117,7 @@ export class Segment {
   }
 
   path(extension: SegmentExtension): string {
-    return segmentPath(this.directory, this.firstIndex, extension);
+    return (this.#paths[extension] ??= segmentPath(this.directory, this.firstIndex, extension));
   }
 
   /** Updates the end after a write. */
@@ -281,13 +283,22 @@ export class Segment {
    * on.
    */
   async partRows(id: PartitionId, offset: number, count: number): Promise<PartRow[]> {
-    const inMemory = this.#indexes?.parts;
-    if (inMemory !== undefined) return inMemory.rowsFrom(id, offset, count);
-    const rows = await this.#rowsInFile(id, offset, count).catch(() => undefined);
+    const rows = await this.indexedPartRows(id, offset, count);
     if (rows !== undefined) return rows;
     const rebuilt = (await this.rebuildIndexes()).parts as PartsIndex;
     await this.#writeParts(rebuilt, TOPICS_LEVEL);
     return rebuilt.rowsFrom(id, offset, count);
+  }
+
+  /** The same, but undefined if the index would have to be rebuilt. */
+  async indexedPartRows(
+    id: PartitionId,
+    offset: number,
+    count: number,
+  ): Promise<PartRow[] | undefined> {
+    const inMemory = this.#indexes?.parts;
+    if (inMemory !== undefined) return inMemory.rowsFrom(id, offset, count);
+    return this.#rowsInFile(id, offset, count).catch(() => undefined);
   }
 
   async #rowsInFile(
@@ -297,9 +308,11 @@ export class Segment {
   ): Promise<PartRow[] | undefined> {
     return this.#files.use(this.path("parts"), async (file) => {
       const life = this.#partsLife;
-      const parts = this.#partsFile ?? (await PartsFile.open(file, this.#sizeBytes));
+      // For most files, one read then replaces three calls: for the size, the directory and a page.
+      const source = this.#partsFile === undefined ? await inMemoryIfSmall(file) : file;
+      const parts = this.#partsFile ?? (await PartsFile.open(source, this.#sizeBytes));
       if (life === this.#partsLife) this.#partsFile = parts;
-      return parts?.rowsFrom(file, id, offset, count);
+      return parts?.rowsFrom(source, id, offset, count);
     });
   }
 
@@ -324,9 +337,9 @@ export class Segment {
    * The offsets of a partition before this segment; undefined if it did not exist then, or if they
    * cannot be read. They are read without a checksum, so callers must verify what they find.
    */
-  async rowBefore(id: PartitionId): Promise<TopicRow | undefined> {
+  async rowBefore(id: PartitionId, hint: RowHint = {}): Promise<TopicRow | undefined> {
     try {
-      return await this.#files.use(this.path("side"), (file) => findTopicRow(file, id));
+      return await this.#files.use(this.path("side"), (file) => findTopicRow(file, id, hint));
     } catch (error) {
       if (isUnreadable(error)) return undefined;
       throw error;

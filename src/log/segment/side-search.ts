@@ -15,29 +15,48 @@ const CONFIGURATION_BYTES_AT = 92;
 const NOT_YET: TopicRow = { nextOffset: 0, appendedBytes: 0 };
 
 /**
+ * The row at which a search begins, and where it has found its partition. A partition has nearly the
+ * same row in all `.side` files, so each further search needs one block.
+ */
+export interface RowHint {
+  row?: number;
+}
+
+/**
  * Finds a partition in the state that a `.side` file stores, without reading all of it. Undefined if
  * its topic is not there, or if the head is damaged. Only the head has a checksum here, so callers
  * must verify what they find with the help of the result.
  */
-export async function findTopicRow(file: DiskFile, id: PartitionId): Promise<TopicRow | undefined> {
-  const found = await findRow(file, id);
+export async function findTopicRow(
+  file: DiskFile,
+  id: PartitionId,
+  hint: RowHint,
+): Promise<TopicRow | undefined> {
+  const found = await findRow(file, id, hint);
   if (found !== undefined || id.partition === 0) return found;
-  return (await findRow(file, { ...id, partition: 0 })) && NOT_YET;
+  return (await findRow(file, { topicId: id.topicId, partition: 0 }, hint)) && NOT_YET;
 }
 
-async function findRow(file: DiskFile, id: PartitionId): Promise<TopicRow | undefined> {
-  const head = await readAt(file, 0, SIDE_HEAD_BYTES);
-  if (decodeSideHead(head) === undefined) return undefined;
+async function findRow(
+  file: DiskFile,
+  id: PartitionId,
+  hint: RowHint,
+): Promise<TopicRow | undefined> {
+  const head = await readAt(file, 0, BLOCK_BYTES);
+  if (decodeSideHead(head.subarray(0, SIDE_HEAD_BYTES)) === undefined) return undefined;
   const stateAt = SIDE_HEAD_BYTES + getU32(head, CONFIGURATION_BYTES_AT);
-  const state = await readAt(file, stateAt, STATE_HEAD_BYTES + TOPIC_ROWS.headBytes);
-  if (!hasTopics(state)) return undefined;
   const rowsAt = stateAt + STATE_HEAD_BYTES + TOPIC_ROWS.headBytes;
+  const state =
+    rowsAt <= BLOCK_BYTES
+      ? head.subarray(stateAt, rowsAt)
+      : await readAt(file, stateAt, rowsAt - stateAt);
+  if (!hasTopics(state)) return undefined;
   const { rowBytes } = TOPIC_ROWS;
   const blockRows = Math.floor(BLOCK_BYTES / rowBytes);
   let low = 0;
   let high = topicRowCount(state.subarray(STATE_HEAD_BYTES));
-  while (low < high) {
-    const from = Math.max(low, Math.min(high, (low + high + blockRows) >>> 1) - blockRows);
+  for (let middle = hint.row ?? high >>> 1; low < high; middle = (low + high) >>> 1) {
+    const from = Math.max(low, Math.min(high, middle + (blockRows >>> 1)) - blockRows);
     const block = await readAt(
       file,
       rowsAt + from * rowBytes,
@@ -51,7 +70,9 @@ async function findRow(file: DiskFile, id: PartitionId): Promise<TopicRow | unde
     else {
       for (let row = 0; row < count; row++) {
         const found = readTopicRow(block, row * rowBytes);
-        if (comparePartitions(found, id) === 0) return found;
+        if (comparePartitions(found, id) !== 0) continue;
+        hint.row = from + row;
+        return found;
       }
       return undefined;
     }
@@ -82,7 +103,7 @@ export class TopicRows {
   find(id: PartitionId): TopicRow | undefined {
     const found = this.#find(id);
     if (found !== undefined || id.partition === 0) return found;
-    return this.#find({ ...id, partition: 0 }) && NOT_YET;
+    return this.#find({ topicId: id.topicId, partition: 0 }) && NOT_YET;
   }
 
   #find(id: PartitionId): TopicRow | undefined {

@@ -1,0 +1,86 @@
+import * as limits from "../limits.ts";
+import type { SegmentList } from "../segment/segment-list.ts";
+import type { Segment } from "../segment/segment.ts";
+
+/** Counts the segments that all readers of a log read ahead. */
+export class AheadBudget {
+  readonly #isWriting: () => boolean;
+  #taken = 0;
+
+  constructor(isWriting: () => boolean) {
+    this.#isWriting = isWriting;
+  }
+
+  /** Returns false if the budget is used up. */
+  take(): boolean {
+    const max = this.#isWriting() ? limits.segmentsAheadWhileWritingMax : limits.segmentsAheadMax;
+    if (this.#taken >= max) return false;
+    this.#taken += 1;
+    return true;
+  }
+
+  release(): void {
+    this.#taken -= 1;
+  }
+}
+
+interface Begun<T> {
+  readonly segment: Segment;
+  readonly life: number;
+  readonly result: Promise<T | undefined>;
+}
+
+/**
+ * Reads consecutive segments concurrently, for one reader that takes the results in order. A read
+ * counts against the budget until its result is taken, so the budget limits threads, open files and
+ * memory. A reader never waits for the budget: without a result, it reads the segment by itself.
+ */
+export class ReadAhead<T> {
+  readonly #segments: SegmentList;
+  readonly #budget: AheadBudget;
+  readonly #read: (segment: Segment) => Promise<T>;
+  readonly #begun: Begun<T>[] = [];
+  #width = 1;
+
+  constructor(segments: SegmentList, budget: AheadBudget, read: (segment: Segment) => Promise<T>) {
+    this.#segments = segments;
+    this.#budget = budget;
+    this.#read = read;
+  }
+
+  /** Reads one more segment at a time from now on. Call this after a result was useful. */
+  widen(): void {
+    this.#width = Math.min(this.#width + 1, limits.segmentsAheadMax);
+  }
+
+  /**
+   * The result for a segment. Undefined if the budget is used up, if the read failed, or if the
+   * segment was truncated or rewritten since the read began.
+   */
+  async take(segment: Segment): Promise<T | undefined> {
+    if (this.#begun.length > 0 && this.#begun[0]?.segment !== segment) await this.drop();
+    while (this.#begun.length < this.#width) {
+      const last = this.#begun.at(-1)?.segment;
+      const next = last === undefined ? segment : this.#segments.after(last);
+      if (next === undefined || !this.#budget.take()) break;
+      const result = this.#read(next).catch(() => undefined);
+      this.#begun.push({ segment: next, life: next.life, result });
+    }
+    return this.#takeFirst();
+  }
+
+  /** Waits for the reads that were begun, so that none outlives its reader. */
+  async drop(): Promise<void> {
+    while (this.#begun.length > 0) await this.#takeFirst();
+  }
+
+  async #takeFirst(): Promise<T | undefined> {
+    const first = this.#begun.shift();
+    if (first === undefined) return undefined;
+    const result = await first.result;
+    this.#budget.release();
+    if (first.life !== first.segment.life) return undefined;
+    this.#segments.markIndexesUsed(first.segment);
+    return result;
+  }
+}

@@ -1,0 +1,102 @@
+/** A small topic whose records are spread over many segments. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { FaultDisk } from "../../sim/disk/index.ts";
+import { seededRandom } from "../../src/base/index.ts";
+import { openLog } from "../../src/embedded/index.ts";
+import type { EmbeddedLog } from "../../src/embedded/index.ts";
+import { offsetsOf } from "../../src/log/index.ts";
+import * as limits from "../../src/log/limits.ts";
+import { ManualClock } from "./manual-clock.ts";
+
+const RECORDS = 30;
+const ALL = Array.from({ length: RECORDS }, (_, offset) => offset);
+
+interface Spread {
+  readonly disk: FaultDisk;
+  readonly log: EmbeddedLog;
+}
+
+/** Each record is in another segment; `gapAfter` gives the further segments behind it. */
+async function spread(gapAfter: (offset: number) => number = () => 0): Promise<Spread> {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  const options = {
+    disk,
+    clock: new ManualClock(),
+    segmentBytesMax: 2_000,
+    tailCacheBytesMax: 0,
+    freeBytesMin: 0,
+    scrubBytesPerSecond: 0,
+    reclaimBytesPerSecond: 0,
+  };
+  {
+    await using log = await openLog("/data", options);
+    for (const offset of ALL) {
+      await log.topic("small").append([{ value: new Uint8Array(100) }]);
+      for (let n = 0; n <= gapAfter(offset); n++) {
+        await log.topic("other").append([{ value: new Uint8Array(1_500) }]);
+      }
+    }
+  }
+  return { disk, log: await openLog("/data", options) };
+}
+
+async function read({ engine }: EmbeddedLog, maxBytes = 1e6): Promise<number[]> {
+  const partition = engine.topics.named("small")?.partitions[0];
+  assert.ok(partition !== undefined);
+  const options = { maxBytes, limitOffset: RECORDS };
+  const batches = await engine.partition(partition).readBatches(0, options);
+  return batches.map((batch) => offsetsOf(batch).from);
+}
+
+/** The number of disk calls that readers begin while all reads of indexes from the 16th on hang. */
+async function hangingCalls({ disk, log }: Spread): Promise<number> {
+  const hold = disk.hold({ kind: "read", path: ".parts", nth: 16, always: true });
+  let reads = 0;
+  disk.onCall = ({ kind, path }) => {
+    if (kind === "read" && path.endsWith(".parts")) reads += 1;
+  };
+  const reading = read(log);
+  await hold.arrived;
+  await nextTurn();
+  const hanging = reads - 15;
+  hold.release();
+  assert.deepEqual(await reading, ALL);
+  return hanging;
+}
+
+test("segments are read concurrently, and fewer of them while the log is written to", async () => {
+  const idle = await spread();
+  assert.equal(await hangingCalls(idle), limits.segmentsAheadMax);
+  const busy = await spread();
+  await busy.log.topic("other").append([{ value: new Uint8Array(1) }]);
+  assert.equal(await hangingCalls(busy), limits.segmentsAheadWhileWritingMax);
+});
+
+test("more readers than the budget get all records, across short and long gaps", async () => {
+  const { log } = await spread((offset) => ({ 3: 2, 20: 12 })[offset] ?? 0);
+  const readers = Array.from({ length: limits.segmentsAheadMax + 2 }, () => read(log));
+  for (const offsets of await Promise.all(readers)) assert.deepEqual(offsets, ALL);
+});
+
+test("a read that is full ends with consecutive batches, and leaves no disk call behind", async () => {
+  const { disk, log } = await spread();
+  const offsets = await read(log, 2_000);
+  assert.ok(offsets.length > 5 && offsets.length < RECORDS, `${offsets.length} batches`);
+  assert.deepEqual(offsets, ALL.slice(0, offsets.length));
+  const { callCount } = disk;
+  await nextTurn();
+  assert.equal(disk.callCount, callCount);
+});
+
+test("a segment that cannot be read ahead is read again", async () => {
+  const { disk, log } = await spread();
+  const failures = [
+    disk.inject({ kind: "open", path: ".log", nth: 7 }, { error: "EMFILE" }),
+    disk.inject({ kind: "read", path: ".parts", nth: 12 }, { flipBit: 9 }),
+    disk.inject({ kind: "read", path: ".log", nth: 20 }, { flipBit: 40 }),
+  ];
+  assert.deepEqual(await read(log), ALL);
+  for (const { hits } of failures) assert.equal(hits, 1);
+});
