@@ -124,7 +124,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const spans = new AppendSpans();
   let drain = (): Promise<void> => Promise.resolve();
   let collectLag = (): Promise<void> => Promise.resolve();
-  let rewriteGroups = (): Promise<boolean> => Promise.resolve(false);
+  let rewriteGroups: (topic: string) => Promise<boolean> = () => Promise.resolve(false);
   const { render } = telemetry;
   // Other gauges are set at once. The lag of many consumer groups takes several turns of the event loop.
   const metrics =
@@ -170,7 +170,10 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
       votersMin: config.autopilotVotersMin,
     },
     catchUpBytesPerSecond: config.catchUpBytesPerSecond,
-    totalRetention: { bytesMax: config.retentionTotalBytes, rewriteGroups: () => rewriteGroups() },
+    totalRetention: {
+      bytesMax: config.retentionTotalBytes,
+      rewriteGroups: (topic) => rewriteGroups(topic),
+    },
     timing: options.timing,
   });
   stops.started(() => cluster.close());
@@ -185,6 +188,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
     resumeTrace: (traceparent) =>
       spans.begin(() => telemetry.resumeTrace(traceparent, "log.forwarded")),
   });
+  security.gate?.useTopics(topics);
   const tails = new Tails(topics);
   const leaderless = new Leaderless(replica, tails);
   stops.started(() => leaderless.close());

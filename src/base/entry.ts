@@ -22,10 +22,13 @@ export const ENTRY_TYPE = {
  * The highest feature level that this version supports. A log has the level of its last entry of
  * type `featureLevel`. Newer versions raise it before they write what this one cannot read.
  */
-export const FEATURE_LEVEL_MAX = 1;
+export const FEATURE_LEVEL_MAX = 2;
 
 /** The level of a log that has had topics besides `default`. */
 export const TOPICS_LEVEL = 1;
+
+/** The level of a log that has had consumers. Earlier versions would let clients change their state. */
+export const CONSUMERS_LEVEL = 2;
 
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);

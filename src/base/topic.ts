@@ -22,9 +22,34 @@ export const GROUPS_TOPIC = "__proglog_groups";
 /** The topic in which the leader stores the progress and the leases of consumers. */
 export const CONSUMERS_TOPIC = "__proglog_consumers";
 
+const STATE_SETTING = "proglog.state";
+
+/** The server creates `CONSUMERS_TOPIC` with these. Users of 0.2.0 could create a topic with its name. */
+export const CONSUMERS_TOPIC_SETTINGS: TopicSettings = { [STATE_SETTING]: "consumers" };
+
+/** Finds the existing topics. */
+export interface TopicLookup {
+  named(name: string): { readonly settings: TopicSettings } | undefined;
+}
+
+/** Whether the server stores its own state in an existing topic. */
+export function isInternalTopic({
+  name,
+  settings,
+}: Pick<TopicState, "name" | "settings">): boolean {
+  return name === GROUPS_TOPIC || (name === CONSUMERS_TOPIC && STATE_SETTING in settings);
+}
+
+/** The same for a name, which is also reserved while no topic has it. Without `topics`, none has it. */
+export function isInternalName(name: string, topics?: TopicLookup): boolean {
+  if (name !== CONSUMERS_TOPIC) return name === GROUPS_TOPIC;
+  const settings = topics?.named(name)?.settings ?? CONSUMERS_TOPIC_SETTINGS;
+  return isInternalTopic({ name, settings });
+}
+
 /** Throws `INVALID_ARGUMENT` for a topic that clients must not change. */
-export function checkNotInternal(topic: string): void {
-  if (topic !== GROUPS_TOPIC) return;
+export function checkNotInternal(topic: string, topics?: TopicLookup): void {
+  if (!isInternalName(topic, topics)) return;
   throw new ProglogError(
     "INVALID_ARGUMENT",
     `clients cannot change "${topic}", where the server stores consumer groups: use proglog group`,

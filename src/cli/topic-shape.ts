@@ -2,7 +2,7 @@
 import {
   checkNewTopicSettings,
   DEFAULT_TOPIC,
-  GROUPS_TOPIC,
+  isInternalTopic,
   hasAppendTimes,
   ProglogError,
 } from "../base/index.ts";
@@ -97,17 +97,21 @@ export async function noticeOfOtherTopics(
   client: Client,
   remedy: string,
 ): Promise<void> {
-  const names: string[] = [];
+  const others: TopicInfo[] = [];
   try {
-    for await (const { name } of client.topics({ signal: context.signal })) names.push(name);
+    for await (const topic of client.topics({ signal: context.signal })) others.push(topic);
   } catch {
     // A server of release 0.1.0 has no topics. The copy itself reports other errors.
   }
-  noticeOfDefault(context, names, remedy);
+  noticeOfDefault(context, others, remedy);
 }
 
-export function noticeOfDefault(context: Context, others: readonly string[], remedy: string): void {
-  const names = others.filter((name) => name !== GROUPS_TOPIC);
+export function noticeOfDefault(
+  context: Context,
+  others: readonly Pick<TopicShape, "name" | "settings">[],
+  remedy: string,
+): void {
+  const names = others.filter((each) => !isInternalTopic(each)).map(({ name }) => name);
   if (names.length === 0) return;
   notice(context, `copying only the topic default, not ${namesInWords(names)}: ${remedy}`);
 }

@@ -147,9 +147,12 @@ test("mirror copies one topic, and creates it", async () => {
   assert.equal(await cli(to.address, ["consume"]), "");
 });
 
-test("clients can read the topic of consumer groups, and only delete it by force", async () => {
+for (const topic of ["__proglog_groups", "__proglog_consumers"]) {
+  test(`clients can read ${topic}, and only delete it by force`, () => checkInternal(topic));
+}
+
+async function checkInternal(topic: string): Promise<void> {
   await using server = await startTestServer({ settings: { kafkaPort: 0 } });
-  const topic = "__proglog_groups";
   const to = { topic, partition: 0, create: true };
   await server.agent.commitLog.append({ value: Buffer.from("a") }, { to });
   for (const command of [
@@ -174,4 +177,4 @@ test("clients can read the topic of consumer groups, and only delete it by force
   assert.match(await answer.text(), /clients cannot change/);
   assert.equal(await cli(server.address, ["consume", "--topic", topic]), "a\n");
   assert.match(await cli(server.address, ["topic", "delete", topic, "--force"]), /was deleted/);
-});
+}

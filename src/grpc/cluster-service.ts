@@ -2,7 +2,7 @@ import type { handleUnaryCall } from "@grpc/grpc-js";
 import { CONTROL_METHODS, mapControlMethods } from "../api/index.ts";
 import type { ControlMethod, ControlMethodName } from "../api/index.ts";
 import { checkNotInternal } from "../base/index.ts";
-import type { Observer, ProglogError } from "../base/index.ts";
+import type { Observer, ProglogError, TopicLookup } from "../base/index.ts";
 import type { ClusterControl } from "../service/index.ts";
 import { checkLogName, statusWith, unary } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
@@ -13,10 +13,12 @@ type Handlers = Readonly<Record<ControlMethodName, handleUnaryCall<Buffer, Buffe
 /** The methods of `cluster.v1.Cluster` over one cluster. */
 export class ClusterService {
   readonly #control: ClusterControl;
+  readonly #topics: TopicLookup;
   readonly #statusOf: StatusOf;
   #stopped: ProglogError | undefined;
 
-  constructor(control: ClusterControl, observer: Observer) {
+  constructor(control: ClusterControl, topics: TopicLookup, observer: Observer) {
+    this.#topics = topics;
     this.#control = control;
     this.#statusOf = statusWith(observer);
   }
@@ -39,12 +41,12 @@ export class ClusterService {
       const access = openCallOf(call)?.access;
       if (method.scope === "records") {
         access?.check(request.log);
-        checkNotInternal(request.log);
+        checkNotInternal(request.log, this.#topics);
       } else if (method.scope === "topic") {
         const topic = method.topicOf(request);
         access?.check(topic);
         checkLogName(request.log);
-        if (!method.allowsInternal) checkNotInternal(topic);
+        if (!method.allowsInternal) checkNotInternal(topic, this.#topics);
       } else {
         checkLogName(request.log);
       }

@@ -187,7 +187,7 @@ export class LogService {
     const access = openCallOf(call)?.access;
     const batches = decodeProduceAllRequest(bytes).map((request) => {
       const { batch, expectedOffset } = request;
-      return { to: targetOf(request, access), batch, expectedOffset };
+      return { to: targetOf(request, access, topics), batch, expectedOffset };
     });
     const origin = new CallOrigin(call, this.#subjectAt);
     const signal = lazySignalOf(call)();
@@ -207,7 +207,7 @@ export class LogService {
     const origin = new CallOrigin(call, this.#subjectAt);
     this.#checkOpen();
     const request = decodeCreateProducerRequest(bytes);
-    targetOf(request, openCallOf(call)?.access);
+    targetOf(request, openCallOf(call)?.access, topics);
     if (Buffer.byteLength(request.name) > limits.producerNameBytesMax) {
       throw new ProglogError(
         "INVALID_ARGUMENT",

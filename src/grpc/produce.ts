@@ -38,7 +38,7 @@ export function recordAppends(topics: Topics): AppendMethod {
       // Without a copy of all fields, which takes as long as the rest of this file.
       const { decoded, to } = refusing(() => {
         const decoded = decodeProduceRequest(request);
-        return { decoded, to: targetOf(decoded, access) };
+        return { decoded, to: targetOf(decoded, access, topics) };
       });
       const { record, expectedOffset, stamp } = decoded;
       return appendRecord(topics, record, { to, expectedOffset, stamp, stream, span, origin });
@@ -53,7 +53,7 @@ export function batchAppends(topics: Topics): AppendMethod {
       const { decoded, to } = refusing(() => {
         const decoded = decodeProduceBatchRequest(request);
         checkBatchSize(decoded.batch);
-        return { decoded, to: targetOf(decoded, access) };
+        return { decoded, to: targetOf(decoded, access, topics) };
       });
       const { batch, expectedOffset } = decoded;
       // This is a view of a buffer that grpc-js made for this message only, so the log may take

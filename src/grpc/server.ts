@@ -87,7 +87,7 @@ export class GrpcServer implements AsyncDisposable {
     services.addService(LOG_METHODS, { ...this.#service.handlers() });
     if (options.control !== undefined) {
       const events = observer ?? silentObserver;
-      this.#cluster = new ClusterService(options.control, events);
+      this.#cluster = new ClusterService(options.control, options.tails.topics, events);
       services.addService(CLUSTER_METHODS, { ...this.#cluster.handlers() });
     }
     this.#health.addToServer(services);

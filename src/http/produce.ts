@@ -77,7 +77,7 @@ export async function produceRecords(context: GatewayContext, exchange: Exchange
   const isNdjson = NDJSON_TYPE.test(exchange.request.headers["content-type"] ?? "");
   const parameters = isNdjson ? NDJSON_PARAMETERS : [];
   const query = readQuery(exchange.search, [...parameters, ...TARGET_PARAMETERS]);
-  const to = targetIn(query);
+  const to = targetIn(context, query);
   const body = await exchange.readBody((start) =>
     hasOneRecord(start, isNdjson) ? "RECORD_TOO_LARGE" : "BATCH_TOO_LARGE",
   );

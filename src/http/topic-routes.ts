@@ -96,7 +96,7 @@ async function ask(
     throw new ProglogError("UNKNOWN_METHOD", "this server cannot change topics");
   }
   const row = CONTROL_METHODS[method];
-  if (row.scope === "topic" && !row.allowsInternal) checkNotInternal(request.name);
+  if (row.scope === "topic" && !row.allowsInternal) checkNotInternal(request.name, topics);
   // From now on, only the control knows whether something was changed.
   exchange.proposed = true;
   await control.ask(method, request, exchange.access);

@@ -62,8 +62,8 @@ export function tellOfOtherPartitions(
 }
 
 /** The partition for an append; with `partition=all`, the first one. */
-export function targetIn(query: Query): AppendTarget {
-  return targetOf({ ...readTopic(query), create: readFlag(query, "create") }, undefined);
+export function targetIn({ topics }: GatewayContext, query: Query): AppendTarget {
+  return targetOf({ ...readTopic(query), create: readFlag(query, "create") }, undefined, topics);
 }
 
 export function readTopic(query: Query): RequestedTopic & { readonly linearizable: boolean } {

@@ -52,3 +52,4 @@ export { ProducerTable } from "./producers/producers.ts";
 export { recoverAlone } from "./recover.ts";
 export { Replica } from "./replica.ts";
 export type { RetentionRule } from "./retention.ts";
+export { needsUpgrade } from "./appends/topic-rules.ts";

@@ -64,10 +64,10 @@ export interface TotalRetentionOptions {
   /** The size of all segments; 0: no limit. */
   readonly bytesMax: number;
   /**
-   * Writes the state of consumer groups to the end of the log, and removes their older records. Resolves
+   * Writes the state in an internal topic to the end of the log, and removes its older records. Resolves
    * with whether it succeeded, and never rejects.
    */
-  readonly rewriteGroups: () => Promise<boolean>;
+  readonly rewriteGroups: (topic: string) => Promise<boolean>;
 }
 
 export interface ReplicaOptions {
@@ -85,10 +85,10 @@ export interface ReplicaOptions {
   readonly describePeer?:
     ((member: ConfigurationMember) => PeerDescription | undefined) | undefined;
   /**
-   * The names of servers whose version does not know topics. As long as there are some, the first
-   * topic is refused. Default: none.
+   * The names of servers whose version does not support a feature level. As long as there are some,
+   * the log is not raised to it. Default: none.
    */
-  readonly olderServers?: (() => readonly string[]) | undefined;
+  readonly olderServers?: ((level: number) => readonly string[]) | undefined;
   /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate?: InflateInPieces | undefined;
   readonly clock?: Clock | undefined;

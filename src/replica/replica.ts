@@ -35,7 +35,7 @@ import type {
 import type { PeerMessage, ReadState, ReplicaId } from "../raft/index.ts";
 import { Appends } from "./appends/appends.ts";
 import { abortError, checkOffset } from "./appends/checks.ts";
-import { needsUpgrade } from "./appends/topic-rules.ts";
+import { levelRefusal } from "./appends/topic-rules.ts";
 import { Consensus } from "./consensus/consensus.ts";
 import { noPeers } from "./dependencies.ts";
 import type { ReplicaPorts } from "./dependencies.ts";
@@ -384,9 +384,13 @@ export class Replica implements AsyncDisposable {
 
   /** Why this cluster cannot have topics yet; undefined if it can. */
   get topicsRefusal(): ProglogError | undefined {
+    return this.levelRefusal(TOPICS_LEVEL);
+  }
+
+  /** Why the log cannot be raised to a feature level yet; undefined if it can, or has it. */
+  levelRefusal(level: number): ProglogError | undefined {
     const { log, olderServers } = this.#options;
-    const older = log.control.featureLevel < TOPICS_LEVEL ? (olderServers?.() ?? []) : [];
-    return older.length === 0 ? undefined : needsUpgrade(older);
+    return olderServers && levelRefusal(level, { log, olderServers });
   }
 
   /** Creates, changes or deletes a topic on all replicas. See `Appends.changeTopic`. */

@@ -2,7 +2,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { asLz4, asSnappy, compressed } from "../../test/support/compressed.ts";
 import { JAVA_BATCHES } from "../../test/support/compressed-samples.ts";
-import { BATCH_CODEC, BATCH_OVERHEAD_BYTES, decodeBatch, encodeBatch } from "../base/index.ts";
+import {
+  BATCH_CODEC,
+  BATCH_OVERHEAD_BYTES,
+  CONSUMERS_TOPIC,
+  decodeBatch,
+  encodeBatch,
+  isInternalName,
+} from "../base/index.ts";
 import type { AppendedBatch, AppendOptions, ProducerStamp } from "../base/index.ts";
 import { inflateInPieces } from "../compression/index.ts";
 import { ENTRY_TYPE } from "../log/index.ts";
@@ -86,6 +93,26 @@ test("topics are refused as long as a server does not know them, which is named"
     },
     { olderServers: () => ["two"] },
   ));
+
+test("the topic of consumers raises the feature level once all servers support it", () => {
+  let olderLevel = 1;
+  return withReplica(
+    async (replica, log) => {
+      await put(replica, "a", to("orders", { create: true }));
+      const create = (): Promise<unknown> =>
+        put(replica, "a", to(CONSUMERS_TOPIC, { create: true }));
+      const { message } = await rejects(create(), "UNAVAILABLE", true);
+      assert.match(message, /^consumers need a newer version of proglog on two: upgrade/);
+      olderLevel = 2;
+      await put(replica, "a", to("stock", { create: true }));
+      assert.equal(log.control.featureLevel, 1, "without consumers, 0.2.0 can open the log");
+      await create();
+      assert.equal(log.control.featureLevel, 2);
+      assert.ok(isInternalName(CONSUMERS_TOPIC, replica.topicTable));
+    },
+    { olderServers: (level) => (level > olderLevel ? ["two"] : []) },
+  );
+});
 
 test("a deleted topic is gone at once, and a new one with its name begins at 0", () =>
   withReplica(async (replica) => {

@@ -1,4 +1,4 @@
-import { DEFAULT_TOPIC, GROUPS_TOPIC } from "../base/index.ts";
+import { DEFAULT_TOPIC } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { encodeRemovals } from "../log/index.ts";
 import type { LogStart, Removal, TotalCut } from "../log/index.ts";
@@ -67,8 +67,10 @@ export class TotalRetention {
         await appends.propose({ kind: "removal", payload: encodeRemovals(part) }, {});
         deleted.push(...ranges);
       }
-      const needsRewrite = cut.hasGroups && this.#isGroupStateSmall;
-      const isComplete = !needsRewrite || (await this.#options.rewriteGroups());
+      let isComplete = true;
+      for (const topic of cut.internalTopics) {
+        if (this.#isSmall(topic) && !(await this.#options.rewriteGroups(topic))) isComplete = false;
+      }
       await log.findTopicFront();
       const from = log.control.logStart.offset;
       await this.#startAt(cut);
@@ -88,8 +90,8 @@ export class TotalRetention {
   }
 
   /** Each copy of a larger state would cause the next cut, until no other record is left. */
-  get #isGroupStateSmall(): boolean {
-    const [groups] = this.#deps.log.committedTopics.table.named(GROUPS_TOPIC)?.partitions ?? [];
+  #isSmall(topic: string): boolean {
+    const [groups] = this.#deps.log.committedTopics.table.named(topic)?.partitions ?? [];
     const bytes = groups === undefined ? 0 : groups.appendedBytes - groups.removedBytes;
     return bytes <= this.#options.bytesMax * limits.rewrittenGroupsShareMax;
   }

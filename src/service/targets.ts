@@ -4,12 +4,13 @@ import {
   checkNotInternal,
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
+  isInternalName,
   missingPartition,
   ProglogError,
   topicEpochOf,
   unknownPartition,
 } from "../base/index.ts";
-import type { AppendTarget, TopicPartition } from "../base/index.ts";
+import type { AppendTarget, TopicLookup, TopicPartition } from "../base/index.ts";
 import type { CallAccess } from "./access/call-access.ts";
 import type { PartitionTails, Tails } from "./tails/tails.ts";
 import type { PartitionReader, Topics } from "./topics.ts";
@@ -32,10 +33,16 @@ export function partitionIn({ log, partition = 0, create }: RequestedTarget): Ap
  * The partition for an append. The leader finds out whether the topic exists. Throws
  * `PERMISSION_DENIED`, `INVALID_ARGUMENT` for an internal topic, and like `partitionIn`.
  */
-export function targetOf(request: RequestedTarget, access: Access): AppendTarget {
-  access?.check(request.log);
-  checkNotInternal(request.log);
-  return partitionIn(request);
+export function targetOf(
+  request: RequestedTarget,
+  access: Access,
+  topics: TopicLookup,
+): AppendTarget {
+  const { log, partition } = request;
+  access?.check(log);
+  checkNotInternal(log, topics);
+  // If a user's topic with a reserved name is deleted meanwhile, the append must not create the server's.
+  return partitionIn(isInternalName(log) ? { log, partition } : request);
 }
 
 /**

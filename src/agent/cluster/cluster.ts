@@ -138,7 +138,7 @@ export class Cluster {
       const replica = await startReplica(data, {
         describe: () => status.describe(),
         describePeer: addresses.describe,
-        olderServers: () => links.withoutTopics,
+        olderServers: (level) => links.below(level),
         peers: links.peers,
         timing,
         catchUpBytesPerSecond,

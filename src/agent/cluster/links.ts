@@ -1,13 +1,7 @@
 import type { Socket } from "node:net";
 import { connect } from "node:tls";
 import type { TLSSocket } from "node:tls";
-import {
-  FEATURE_LEVEL_MAX,
-  membersOf,
-  NO_MEMBERS,
-  ProglogError,
-  TOPICS_LEVEL,
-} from "../../base/index.ts";
+import { FEATURE_LEVEL_MAX, membersOf, NO_MEMBERS, ProglogError } from "../../base/index.ts";
 import type { ConfigurationMember, Observer } from "../../base/index.ts";
 import { logWire } from "../../log/index.ts";
 import type { DataDirectory } from "../../log/index.ts";
@@ -126,12 +120,12 @@ export class Links implements AsyncDisposable {
     return this.#links;
   }
 
-  /** The members that have not said yet that their version knows topics. */
-  get withoutTopics(): readonly string[] {
+  /** The members that have not said yet that their version supports a feature level. */
+  below(level: number): readonly string[] {
     const { replicaId: own } = this.#directory.meta;
     return membersOf(this.#replica?.status.configuration ?? NO_MEMBERS)
       .filter(({ replicaId }) => replicaId !== own)
-      .filter(({ replicaId }) => (this.#levels.get(replicaId) ?? 0) < TOPICS_LEVEL)
+      .filter(({ replicaId }) => (this.#levels.get(replicaId) ?? 0) < level)
       .map(({ name }) => name);
   }
 

@@ -3,7 +3,7 @@ import type { Command } from "commander";
 import {
   DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
-  GROUPS_TOPIC,
+  isInternalName,
   ProglogError,
   retentionOf,
   topicSettingNotices,
@@ -82,15 +82,15 @@ export function define(command: Command, run: Run): void {
   addSettings(set, "new number of partitions; it cannot decrease");
 
   add("delete", "delete a topic with all its records", async (context, options, name) => {
-    if (name === GROUPS_TOPIC && options.force !== true) {
-      const message = `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
-      throw new ProglogError("INVALID_ARGUMENT", message);
-    }
     await using cluster = clientOf(context, options);
     await using client = connectTo(context, addressOf(context, options), options);
     const { signal, json, out, terminal } = context;
     // The deletion reports the error, if it has one too. Its permission does not include the description.
     const topic = await findTopic(client, name, signal).catch(() => undefined);
+    if (isInternalName(name, { named: () => topic }) && options.force !== true) {
+      const message = `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
+      throw new ProglogError("INVALID_ARGUMENT", message);
+    }
     await cluster.ask("DeleteTopic", { name }, { signal });
     const had = topic && { partitions: topic.partitions.length, records: recordsOf(topic) };
     if (json) out.json({ deleted: name, ...had });

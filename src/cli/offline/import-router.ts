@@ -168,9 +168,9 @@ export class ImportRouter {
     for (const original of chosen) {
       const { partitions, settings } = original;
       const { topic: name = original.name } = this.#choice;
-      checkNotInternal(name);
       this.#names.set(original.name, name);
       const found = name === DEFAULT_TOPIC ? DEFAULT_SHAPE : await this.#sink.topic(name);
+      checkNotInternal(name, { named: () => found });
       if (found === undefined) missing.push({ name, partitions, settings });
       else if (found.partitions === partitions) this.#useExisting(original, found);
       else throw otherCount(found, partitions);

@@ -1,4 +1,4 @@
-import { ALL_PARTITIONS, DEFAULT_TOPIC, GROUPS_TOPIC, ProglogError } from "../../base/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, isInternalTopic, ProglogError } from "../../base/index.ts";
 import type { Position } from "../../client/index.ts";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
@@ -71,16 +71,14 @@ async function wholeTopics(
         "exporting the topics that this client may use: an access list can hide others",
       );
     }
-    const others = topics.filter(({ name }) => name !== GROUPS_TOPIC);
-    if (others.length < topics.length) {
-      const text = `${GROUPS_TOPIC} is left out: the offsets of consumer groups are valid only in their cluster`;
+    for (const { name } of topics.filter(isInternalTopic)) {
+      const text = `${name} is left out: the offsets of consumer groups are valid only in their cluster`;
       notice(context, text);
     }
-    return [DEFAULT_SHAPE, ...others];
+    return [DEFAULT_SHAPE, ...topics.filter((each) => !isInternalTopic(each))];
   }
   if (topic === undefined) {
-    const names = (await source.topics()).map(({ name }) => name);
-    noticeOfDefault(context, names, "use --topic or --all-topics");
+    noticeOfDefault(context, await source.topics(), "use --topic or --all-topics");
   }
   if (topic === undefined || topic === DEFAULT_TOPIC || typeof partition === "number") {
     return undefined;

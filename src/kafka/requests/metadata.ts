@@ -1,4 +1,4 @@
-import { DEFAULT_TARGET, DEFAULT_TOPIC, GROUPS_TOPIC, isTopicName } from "../../base/index.ts";
+import { DEFAULT_TARGET, DEFAULT_TOPIC, isInternalTopic, isTopicName } from "../../base/index.ts";
 import type { TopicState } from "../../base/index.ts";
 import { findPartition, NO_TOPIC_ID } from "../../service/index.ts";
 import type { Topics } from "../../service/index.ts";
@@ -109,18 +109,18 @@ async function allTopics(call: KafkaCall, brokers: Brokers): Promise<Topic[]> {
 }
 
 /**
- * Programs delete all topics that they get, and Kafka's clients can delete neither the topic of the
- * groups nor `default`. So the list has `default` only once it has records.
+ * Programs delete all topics that they get, and Kafka's clients can delete neither internal
+ * topics nor `default`. So the list has `default` only once it has records.
  */
 function shownTopics(topics: Topics): TopicState[] {
-  const shown: TopicState[] = [...topics.listed.all].filter(({ name }) => name !== GROUPS_TOPIC);
+  const shown: TopicState[] = [...topics.listed.all].filter((each) => !isInternalTopic(each));
   const own = topics.named(DEFAULT_TOPIC);
   const hasRecords = findPartition(topics, DEFAULT_TARGET).highWatermark > 0;
   return own !== undefined && hasRecords ? [own, ...shown] : shown;
 }
 
 function topicOf(
-  { id, name, partitionCount }: TopicState,
+  { id, name, settings, partitionCount }: TopicState,
   call: KafkaCall,
   brokers: Brokers,
 ): Topic {
@@ -134,6 +134,6 @@ function topicOf(
     replicaNodes: voters,
     isrNodes: voters,
   }));
-  const isInternal = name === GROUPS_TOPIC;
+  const isInternal = isInternalTopic({ name, settings });
   return { errorCode: KAFKA_ERROR.none, name, topicId: call.topicIdOf(id), isInternal, partitions };
 }

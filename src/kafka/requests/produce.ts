@@ -6,7 +6,7 @@ import {
   BATCH_PREFIX_BYTES,
   batchCodec,
   checkBatchChecksum,
-  GROUPS_TOPIC,
+  isInternalName,
   hasAppendTimes,
   ProglogError,
   readBatchHeader,
@@ -87,7 +87,8 @@ function partitionOf(
   access: CallAccess | undefined,
 ): PartitionReader | number {
   if (topic === undefined) return KAFKA_ERROR.unknownTopicId;
-  return topic === GROUPS_TOPIC ? KAFKA_ERROR.invalidTopic : call.partition(topic, index, access);
+  if (isInternalName(topic, call.topics)) return KAFKA_ERROR.invalidTopic;
+  return call.partition(topic, index, access);
 }
 
 function refusalOf(version: number, acks: number): number | undefined {

@@ -1,5 +1,5 @@
 /** What changes of topics and of their settings share: the checks, with the error codes of Kafka. */
-import { checkTopicSettings, GROUPS_TOPIC, ProglogError } from "../../base/index.ts";
+import { checkTopicSettings, isInternalName, ProglogError } from "../../base/index.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
@@ -71,14 +71,14 @@ export function checkAs(kafka: number, run: () => void): void {
   }
 }
 
-/** Throws unless the client may change the topic. Only the coordinator changes that of consumer groups. */
+/** Throws unless the client may change the topic. Only the server changes internal ones. */
 export function checkMayChange(call: KafkaCall, name: string): void {
   const access = call.access();
   if (access !== undefined && !isAllowed(access, name)) {
     const message = `the client may not administer the topic "${name}"`;
     throw new ProglogError("PERMISSION_DENIED", message);
   }
-  if (name !== GROUPS_TOPIC) return;
+  if (!isInternalName(name, call.topics)) return;
   throw refusal(
     KAFKA_ERROR.invalidTopic,
     `clients cannot change "${name}", where the server stores consumer groups`,

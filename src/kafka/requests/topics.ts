@@ -1,7 +1,7 @@
 import {
   checkPartitionCount,
   checkTopicName,
-  GROUPS_TOPIC,
+  isInternalName,
   ProglogError,
   unknownTopic,
 } from "../../base/index.ts";
@@ -173,5 +173,6 @@ function lastOfEach(topics: Deletions): Deletions {
  * store their state in such topics.
  */
 function isKept(call: KafkaCall, name: string): boolean {
-  return name === GROUPS_TOPIC || call.topics.named(name)?.settings["cleanup.policy"] === "compact";
+  if (isInternalName(name, call.topics)) return true;
+  return call.topics.named(name)?.settings["cleanup.policy"] === "compact";
 }

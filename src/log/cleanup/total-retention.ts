@@ -1,6 +1,6 @@
 /** The limit for the size of all topics together. They share the segments, so it removes whole ones. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { GROUPS_TOPIC } from "../../base/index.ts";
+import { isInternalTopic } from "../../base/index.ts";
 import type { Removal } from "../format/topic-entry.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
@@ -24,8 +24,8 @@ export interface TotalCut {
   readonly appendedAt: number;
   /** Undefined if the state before the segment is damaged. Nothing may be removed then. */
   readonly removals: readonly Removal[] | undefined;
-  /** Whether records of consumer groups are before it, and keep their segments on the disk. */
-  readonly hasGroups: boolean;
+  /** The internal topics that have records before it, which keep their segments on the disk. */
+  readonly internalTopics: readonly string[];
 }
 
 /**
@@ -61,17 +61,17 @@ export async function planTotalCut(
   const { firstIndex: index, nextOffset: offset, appendedAt } = segment.head;
   const before = await segment.topicsBefore();
   if (before === undefined)
-    return { index, offset, appendedAt, removals: undefined, hasGroups: false };
+    return { index, offset, appendedAt, removals: undefined, internalTopics: [] };
   const removals: Removal[] = [];
-  let hasGroups = false;
+  const internalTopics: string[] = [];
   for (let at = 0; at < before.count; at++) {
     if (at % LOOKS_PER_TURN === LOOKS_PER_TURN - 1) await nextTurn();
     const row = before.at(at);
     const found = committed.table.partition(row);
     if (found === undefined || row.nextOffset <= found.lowestOffset) continue;
     const { topicId, partition, nextOffset, appendedBytes } = row;
-    if (found.topic.name === GROUPS_TOPIC) hasGroups = true;
+    if (isInternalTopic(found.topic)) internalTopics.push(found.topic.name);
     else removals.push({ topicId, partition, offset: nextOffset, removedBytes: appendedBytes });
   }
-  return { index, offset, appendedAt, removals, hasGroups };
+  return { index, offset, appendedAt, removals, internalTopics };
 }

@@ -59,7 +59,7 @@ export interface AppendsDeps {
   /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate: InflateInPieces | undefined;
   /** The names of servers whose version does not know topics. */
-  readonly olderServers: () => readonly string[];
+  readonly olderServers: (level: number) => readonly string[];
   /** Name and address of the leader, for clients that contacted another server. */
   readonly leader: () => { readonly name: string; readonly rpcAddress: string } | undefined;
 }

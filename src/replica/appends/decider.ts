@@ -43,7 +43,8 @@ import type {
 } from "./proposals.ts";
 import type { Refusals } from "./refusals.ts";
 import type { TopicCreators } from "./topic-creators.ts";
-import { TopicRules } from "./topic-rules.ts";
+import { levelOf, TopicRules } from "./topic-rules.ts";
+import type { OlderServers } from "./topic-rules.ts";
 
 /** Creating a topic takes as long as this number of appends, and turns should be short. */
 const PROPOSALS_PER_TOPIC = 32;
@@ -53,7 +54,7 @@ export interface DeciderDeps {
   readonly consensus: Pick<Consensus, "append" | "lastIndex" | "nextPlace">;
   /** The table that was passed to the log when it was opened; the log applies each entry to it. */
   readonly producers: ProducerTable;
-  readonly olderServers: () => readonly string[];
+  readonly olderServers: OlderServers;
   readonly creators: TopicCreators;
   readonly queue: ProposalQueue;
   readonly answers: Answers;
@@ -203,17 +204,17 @@ export class Decider {
     return count;
   }
 
-  /** Before the first entry about topics, so that older versions refuse the log. */
-  #raiseLevel(round: DecisionRound): void {
-    if (this.#log.control.featureLevel >= TOPICS_LEVEL) return;
-    const level = new Uint8Array(4);
-    putU32(level, 0, TOPICS_LEVEL);
-    this.#append(ENTRY_TYPE.featureLevel, round, 0, level);
+  /** Before the first entry that needs the level, so that older versions refuse the log. */
+  #raiseLevel(level: number, round: DecisionRound): void {
+    if (this.#log.control.featureLevel >= level) return;
+    const payload = new Uint8Array(4);
+    putU32(payload, 0, level);
+    this.#append(ENTRY_TYPE.featureLevel, round, 0, payload);
   }
 
   #appendTopic(change: TopicChange, round: DecisionRound): void {
     this.#closeParts(round);
-    this.#raiseLevel(round);
+    this.#raiseLevel(levelOf(change), round);
     this.#append(ENTRY_TYPE.topic, round, 0, encodeTopicChange(change));
     this.#hasTopicChange = true;
   }
@@ -445,8 +446,8 @@ export class Decider {
   #appendRemovals(proposal: Proposal, { payload }: RemovalContent, round: DecisionRound): void {
     try {
       // Records of `default` can be erased before there is a topic.
-      this.#topics.checkAllowed();
-      this.#raiseLevel(round);
+      this.#topics.checkAllowed(TOPICS_LEVEL);
+      this.#raiseLevel(TOPICS_LEVEL, round);
       this.#append(ENTRY_TYPE.removal, round, 0, payload);
       this.#answerAfter(proposal, round, this.#lastIndex);
     } catch (error) {

@@ -1,5 +1,8 @@
 import {
-  GROUPS_TOPIC,
+  CONSUMERS_LEVEL,
+  CONSUMERS_TOPIC,
+  CONSUMERS_TOPIC_SETTINGS,
+  isInternalName,
   ProglogError,
   TOPICS_LEVEL,
   unknownPartition,
@@ -13,10 +16,12 @@ import { ownerOf } from "../producers/codec.ts";
 import type { Proposal } from "./proposals.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 
+/** The names of the servers that have not said that their version supports a feature level. */
+export type OlderServers = (level: number) => readonly string[];
+
 export interface TopicRulesDeps {
   readonly log: Pick<ReplicaLog, "control" | "topics">;
-  /** The names of servers whose version does not know topics. */
-  readonly olderServers: () => readonly string[];
+  readonly olderServers: OlderServers;
   readonly creators: TopicCreators;
 }
 
@@ -86,39 +91,69 @@ export class TopicRules {
 
   /** The entry for an operator's request. Throws the errors of `planChange`. */
   plan(request: TopicRequest): TopicChange | undefined {
-    const change = planChange(request, this.#deps.log.topics);
-    // Deleting must always be possible, because it makes room.
-    if (change !== undefined && change.kind !== "delete") this.checkAllowed();
+    const planned = planChange(request, this.#deps.log.topics);
+    const change = planned && this.#allowed(planned);
     if (change?.kind === "delete") this.#deps.creators.deleted(request.name);
     const creator = request.kind === "create" ? ownerOf(request.creator) : "";
     if (creator !== "") this.#deps.creators.created(request.name, creator);
     return change;
   }
 
+  /** The change as it is stored. Throws unless all servers support it. */
+  #allowed(change: TopicChange): TopicChange {
+    // Deleting must always be possible, because it makes room.
+    if (change.kind === "delete") return change;
+    this.checkAllowed(levelOf(change));
+    if (change.kind !== "create" || change.name !== CONSUMERS_TOPIC) return change;
+    return { kind: "create", name: change.name, partitions: 1, settings: CONSUMERS_TOPIC_SETTINGS };
+  }
+
   #creation(name: string, subject: string | undefined): TopicChange | ProglogError {
+    try {
+      return this.#planCreation(name, subject);
+    } catch (caught) {
+      return ProglogError.from(caught);
+    }
+  }
+
+  #planCreation(name: string, subject: string | undefined): TopicChange {
     try {
       return this.plan({ kind: "create", name }) as TopicChange;
     } catch (caught) {
-      const error = ProglogError.from(caught);
-      const isReserved = error.code === "RESOURCE_EXHAUSTED" && this.#mayUseReserve(name, subject);
-      return isReserved ? { kind: "create", name, partitions: 1, settings: {} } : error;
+      const isFull = ProglogError.from(caught).code === "RESOURCE_EXHAUSTED";
+      if (!isFull || !this.#mayUseReserve(name, subject)) throw caught;
+      return this.#allowed({ kind: "create", name, partitions: 1, settings: {} });
     }
   }
 
   /** Clients without an identity cannot be told apart, so they have no share. */
   #mayUseReserve(name: string, subject: string | undefined): boolean {
-    if (name === GROUPS_TOPIC) return true;
+    if (isInternalName(name)) return true;
     const { creators, log } = this.#deps;
     const owner = ownerOf(subject);
     return owner !== "" && creators.mayUseReserve(owner, log.topics);
   }
 
-  /** Throws unless all servers know topics. */
-  checkAllowed(): void {
-    const { log, olderServers } = this.#deps;
-    const older = log.control.featureLevel < TOPICS_LEVEL ? olderServers() : [];
-    if (older.length > 0) throw needsUpgrade(older);
+  /** Throws unless all servers support the feature level. */
+  checkAllowed(level: number): void {
+    const refusal = levelRefusal(level, this.#deps);
+    if (refusal !== undefined) throw refusal;
   }
+}
+
+/** The feature level that a log needs for a change. */
+export function levelOf(change: TopicChange): number {
+  const isOfConsumers = change.kind === "create" && change.name === CONSUMERS_TOPIC;
+  return isOfConsumers ? CONSUMERS_LEVEL : TOPICS_LEVEL;
+}
+
+/** Why the log cannot be raised to a feature level; undefined if it can, or has it. */
+export function levelRefusal(
+  level: number,
+  { log, olderServers }: Pick<TopicRulesDeps, "log" | "olderServers">,
+): ProglogError | undefined {
+  const older = log.control.featureLevel < level ? olderServers(level) : [];
+  return older.length === 0 ? undefined : needsUpgrade(level, older);
 }
 
 function needsPartitions({ topic, partition }: AppendTarget): ProglogError {
@@ -129,12 +164,13 @@ function needsPartitions({ topic, partition }: AppendTarget): ProglogError {
   );
 }
 
-/** Topics are refused as long as a server would not understand them. */
-export function needsUpgrade(names: readonly string[]): ProglogError {
+/** A feature is refused as long as a server would not understand it. */
+export function needsUpgrade(level: number, names: readonly string[]): ProglogError {
+  const feature = level === TOPICS_LEVEL ? "topics" : "consumers";
   const servers = names.toSorted();
   return new ProglogError(
     "UNAVAILABLE",
-    `topics need a newer version of proglog on ${servers.join(", ")}: upgrade all servers first`,
+    `${feature} need a newer version of proglog on ${servers.join(", ")}: upgrade all servers first`,
     { details: { servers: servers.join(","), retryable: "false" }, notAppended: true },
   );
 }

@@ -95,7 +95,8 @@ export class FakeLog implements ReplicaLog {
   }
   get control(): ReplicaLog["control"] {
     const { configuration, configurationIndex } = this.#hardState;
-    const featureLevel = this.entries.some(({ type }) => type === ENTRY_TYPE.featureLevel) ? 1 : 0;
+    const raised = this.entries.findLast(({ type }) => type === ENTRY_TYPE.featureLevel);
+    const featureLevel = raised?.payload[0] ?? 0;
     return {
       configuration,
       configurationIndex,

@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_TOPIC, GROUPS_TOPIC, ProglogError, withoutHint } from "../../base/index.ts";
+import { DEFAULT_TOPIC, isInternalName, ProglogError, withoutHint } from "../../base/index.ts";
+import type { TopicLookup } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { OPERATIONS } from "./permissions.ts";
 import type { Action, Permission } from "./permissions.ts";
@@ -45,6 +46,8 @@ export interface AccessContext {
   readonly auditAll: boolean;
   /** The subjects that may consume all topics of a list. A group can have thousands, and many heartbeats. */
   consumers: WeakMap<Iterable<string>, Set<string>>;
+  /** Undefined until the log is open. */
+  topics: TopicLookup | undefined;
   report(decision: Decision): void;
 }
 
@@ -213,13 +216,14 @@ export class CallAccess {
     const { scope, actions, operators } = permission;
     if (scope === "none") return undefined;
     const error = caller.refusal(actions, scope === "cluster" ? DEFAULT_TOPIC : topic);
-    // Deleting this topic deletes all groups.
-    if (topic === GROUPS_TOPIC && permission === OPERATIONS.administerTopic) {
+    const isInternal = isInternalName(topic, this.#context.topics);
+    // Deleting such a topic deletes all groups.
+    if (isInternal && permission === OPERATIONS.administerTopic) {
       return caller.refusal(actions, DEFAULT_TOPIC);
     }
     if (error === undefined) {
-      return topic === GROUPS_TOPIC && permission === OPERATIONS.consume
-        ? this.#refusalOfAllGroups()
+      return isInternal && permission === OPERATIONS.consume
+        ? this.#refusalOfAllGroups(topic)
         : undefined;
     }
     if (scope === "group") return this.#has(operators) ? undefined : error;
@@ -227,13 +231,12 @@ export class CallAccess {
     return isOperator && !caller.isDeniedFor(actions, topic) ? undefined : error;
   }
 
-  /** The records of `GROUPS_TOPIC` are about all groups, so a pattern that happens to match is not enough. */
-  #refusalOfAllGroups(): ProglogError | undefined {
+  /** The records of an internal topic are about all groups, so a pattern that happens to match is not enough. */
+  #refusalOfAllGroups(topic: string): ProglogError | undefined {
     const { actions, operators } = OPERATIONS.describeGroup;
-    if (this.#has(operators) || this.caller.isAllowedByName(actions, GROUPS_TOPIC))
-      return undefined;
+    if (this.#has(operators) || this.caller.isAllowedByName(actions, topic)) return undefined;
     return denied(
-      `${this.caller.subject} not permitted to consume ${GROUPS_TOPIC}, which has all consumer groups: that needs a line that names this topic, or also monitor`,
+      `${this.caller.subject} not permitted to consume ${topic}, which has all consumer groups: that needs a line that names this topic, or also monitor`,
     );
   }
 

@@ -1,6 +1,6 @@
 import type { Duplex } from "node:stream";
 import { ProglogError, silentObserver } from "../../base/index.ts";
-import type { Observer } from "../../base/index.ts";
+import type { Observer, TopicLookup } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { CallAccess } from "./call-access.ts";
 import type { AccessContext, Caller, Decision } from "./call-access.ts";
@@ -39,9 +39,15 @@ export class Gate {
     this.#context = {
       auditAll: options.auditAll ?? false,
       consumers: new WeakMap(),
+      topics: undefined,
       report: (decision) => this.#report(decision),
     };
     this.#authorizer.onChange(() => this.#recheckAll());
+  }
+
+  /** Lets the gate tell an internal topic from a user's topic with its name. Before, both are internal. */
+  useTopics(topics: TopicLookup): void {
+    this.#context.topics = topics;
   }
 
   callerOf(socket: Duplex): Caller {
