@@ -5,22 +5,15 @@
 
 ARG NODE_MAJOR=24
 
-# Compiles src/ to dist/.
+# Bundles src/ into dist/, and makes an empty data directory. A new volume takes over the owner of this directory.
 FROM --platform=$BUILDPLATFORM docker.io/library/node:${NODE_MAJOR}-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
 RUN npm ci --ignore-scripts --no-audit --no-fund
-COPY tsconfig.json tsconfig.build.json ./
-COPY proto proto
+COPY tsconfig.json ./
+COPY scripts scripts
 COPY src src
-# No type check here, to save time: npm run types does it.
-RUN npx tsc -p tsconfig.build.json --noCheck
-
-# Runtime dependencies, and an empty data directory. A new volume takes over the owner of this directory.
-FROM --platform=$BUILDPLATFORM docker.io/library/node:${NODE_MAJOR}-slim AS dependencies
-WORKDIR /app
-COPY package.json package-lock.json ./
-RUN npm ci --omit=dev --ignore-scripts --no-audit --no-fund && mkdir -p /var/lib/proglog
+RUN node scripts/bundle.mjs dist && mkdir -p /var/lib/proglog
 
 # A base without shell, package manager and root. Before you publish an image, verify the base and pin its digest:
 # cosign verify gcr.io/distroless/nodejs24-debian13:nonroot --certificate-oidc-issuer https://accounts.google.com \
@@ -41,10 +34,9 @@ ENV NODE_ENV=production \
     RES_OPTIONS="timeout:1 attempts:2" \
     PROGLOG_DATA_DIR=/var/lib/proglog
 WORKDIR /app
-COPY --from=dependencies --chown=65532:65532 --chmod=0750 /var/lib/proglog /var/lib/proglog
+COPY --from=build --chown=65532:65532 --chmod=0750 /var/lib/proglog /var/lib/proglog
 COPY LICENSE package.json ./
 COPY proto proto
-COPY --from=dependencies /app/node_modules node_modules
 COPY --from=build /app/dist dist
 # RPC, gossip, health, RPC for clients in other networks, and Kafka. EXPOSE does not publish them.
 EXPOSE 8400 8401/tcp 8401/udp 8402 8403 9092

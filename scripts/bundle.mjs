@@ -1,138 +1,243 @@
 /**
- * Adds what programs get from `import` and `require` of the package to the compiled files:
+ * Writes the JavaScript of the package into a folder: `node scripts/bundle.mjs dist`.
  *
- *     node scripts/bundle.mjs dist
- *
- *     bundle/proglog.js          all entry points for Node as CommonJS; each is run at its first use
- *     bundle/<entry>/index.js    for `require`
- *     bundle/<entry>/index.mjs   for `import`, with the same classes
- *     bundle/**.d.ts             the declarations again, where TypeScript takes them for CommonJS
+ *     bundle/<folder>.js         a folder of src/ as CommonJS
+ *     bundle/libraries/          the libraries
+ *     bundle/<folder>/index.js   an entry point for `require`
+ *     <entry>/index.js           an entry point for `import`, with the same classes
+ *     browser/, base/            the client for web pages
+ *     cli/main.js                the command line
  *
  * docs/architecture.md gives the reasons.
  */
 import * as fs from "node:fs";
 import { createRequire } from "node:module";
 import * as path from "node:path";
-import { fileURLToPath } from "node:url";
 import { build } from "esbuild";
+import { bundledPackages, licences, sbom } from "./contents.mjs";
+import { ENTRIES, root, write } from "./layout.mjs";
 
-const ENTRIES = ["client", "embedded", "agent", "testing"];
+/** Packages with a file of their own. Any other package is a part of the file that imports it. */
+const LIBRARIES = [
+  "@grpc/grpc-js",
+  "@grpc/reflection",
+  "@opentelemetry/api",
+  "@opentelemetry/core",
+  "@opentelemetry/exporter-prometheus",
+  "@opentelemetry/exporter-trace-otlp-proto",
+  "@opentelemetry/resources",
+  "@opentelemetry/sdk-metrics",
+  "@opentelemetry/sdk-trace",
+  "@peculiar/x509",
+  "casbin",
+  "commander",
+  "grpc-health-check",
+  "pino",
+  "reflect-metadata",
+  "yaml",
+  "zstddec",
+];
 
-/** The first two set timers, and the third is an ES module. Other dependencies are loaded as installed. */
-const BUNDLED = ["@grpc/grpc-js", "@opentelemetry/sdk-trace", "zstddec"];
+/** Libraries read these from `../../proto`, which is why each library is two folders deep. */
+const PROTO_FOLDERS = {
+  health: "grpc-health-check/proto/health",
+  grpc: "@grpc/reflection/build/proto/grpc",
+};
 
-const root = path.dirname(path.dirname(fileURLToPath(import.meta.url)));
 const dist = path.resolve(process.argv[2]);
 const out = path.join(dist, "bundle");
-const main = path.join(out, "proglog.js");
-const { dependencies } = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
+const source = path.join(root, "src");
 
-const REAL_TIMERS = path.join(root, "src", "testing", "real-timers.ts");
-const INSTALLED_GRPC = path.join(root, "src", "client", "connection", "installed-grpc.ts");
-const fromRealTimers = `from ${JSON.stringify(REAL_TIMERS)}`;
+const CLIENT = path.join(source, "client");
+const INSTALLED_GRPC = path.join(CLIENT, "connection", "installed-grpc.ts");
+const REAL_TIMERS = path.join(source, "testing", "real-timers.ts");
+
+/** The names of the files in `bundle/`, by their sources. Folders import each other only through these. */
+const MODULES = new Map([
+  ...fs
+    .readdirSync(source)
+    .map((folder) => [path.join(source, folder, "index.ts"), folder])
+    .filter(([file, folder]) => folder !== "browser" && fs.existsSync(file)),
+  [path.join(source, "cli", "program.ts"), "cli"],
+]);
+
 const TIMERS = "setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate";
 
 /** Modules that exist only in the bundle. */
 const GENERATED = {
-  entries: ENTRIES.map((name) => `exports.${name} = () => require("./src/${name}/index.ts");`).join(
-    "\n",
-  ),
   globals: `
-    export { ${TIMERS}, queueMicrotask, Date } ${fromRealTimers};
-    export { now as "Date.now", monotonicNow as "performance.now" } ${fromRealTimers};
-    export { nextTick as "process.nextTick" } ${fromRealTimers};`,
+    const { ${TIMERS}, queueMicrotask, Date, now, monotonicNow, nextTick } = require("real-timers");
+    export { ${TIMERS}, queueMicrotask, Date };
+    export { now as "Date.now", monotonicNow as "performance.now", nextTick as "process.nextTick" };`,
   // An application's own bundler may leave no `__filename`, and the client does not need it.
   location: `
     import { pathToFileURL } from "node:url";
     const url = typeof __filename === "string" ? pathToFileURL(__filename).href : undefined;
     export { url as "import.meta.url" };`,
-  // grpc-js loads this only for services that proglog does not have.
-  "@grpc/proto-loader": "export {};",
-  "node:timers": `export { ${TIMERS} } ${fromRealTimers};`,
-  "node:timers/promises": `export { delay as setTimeout, nextTurn as setImmediate } ${fromRealTimers};`,
+  nothing: "export {};",
+  "node:timers": `export { ${TIMERS} } from "real-timers";`,
+  "node:timers/promises":
+    'export { delay as setTimeout, nextTurn as setImmediate } from "real-timers";',
 };
 
-const redirect = {
-  name: "redirect",
-  setup(plugin) {
-    plugin.onResolve({ filter: /^[^./]/ }, ({ path: name, importer }) => {
-      if (importer === REAL_TIMERS || importer === INSTALLED_GRPC) return { external: true };
-      return Object.hasOwn(GENERATED, name) ? { path: name, namespace: "generated" } : undefined;
-    });
+/** A source has this line to load a library on use. Without it, esbuild follows the calls. */
+const OWN_REQUIRE = "const require = createRequire(import.meta.url);";
+
+/**
+ * Ends each module, so that a call into it costs no getter. V8 keeps the properties of a prototype
+ * fast, however many there are.
+ */
+const PLAIN_EXPORTS = "module.exports = { ...module.exports };\nObject.create(module.exports);";
+
+/** The client passes on the trace of the application, so it takes the application's API if there is one. */
+const SHARED_OPENTELEMETRY_API = `try {
+  module.exports = require("@opentelemetry/api");
+} catch {
+  module.exports = require("./${libraryFile("@opentelemetry/api")}.js");
+}
+`;
+
+function libraryFile(name) {
+  return `libraries/${name.replace("@", "").replace("/", "-")}/index`;
+}
+
+/** Points imports to the other files of the bundle. `up` is the path from the output to `bundle/`. */
+function linking(up) {
+  const linked = (name) => ({ path: `${up}/${name}.js`, external: true });
+  const generated = (name) => ({ path: name, namespace: "generated" });
+  const resolvePackage = ({ path: name, importer, kind }) => {
+    if (kind === "entry-point" && LIBRARIES.includes(name)) return undefined;
+    if (importer === INSTALLED_GRPC) return { external: true };
+    if (name === "real-timers") return linked(name);
+    if (name === "@opentelemetry/api" && importer.startsWith(CLIENT)) {
+      return linked("shared-opentelemetry-api");
+    }
+    if (LIBRARIES.includes(name)) return linked(libraryFile(name));
+    // grpc-js loads this only for services that proglog does not have.
+    if (name === "@grpc/proto-loader" && importer.includes("grpc-js")) return generated("nothing");
+    return Object.hasOwn(GENERATED, name) ? generated(name) : undefined;
+  };
+  const resolveSource = ({ path: name, resolveDir }) => {
+    const module = MODULES.get(path.resolve(resolveDir, name));
+    const isOwn = `${resolveDir}${path.sep}`.startsWith(path.join(source, module ?? "", path.sep));
+    return module === undefined || isOwn ? undefined : linked(module);
+  };
+  const setup = (plugin) => {
+    plugin.onResolve({ filter: /^[^./]/ }, resolvePackage);
+    plugin.onResolve({ filter: /^\.\..*\/index\.ts$/ }, resolveSource);
     plugin.onLoad({ filter: /./, namespace: "generated" }, ({ path: name }) => ({
       contents: GENERATED[name],
       resolveDir: root,
     }));
-  },
-};
-
-function write(file, text) {
-  fs.mkdirSync(path.dirname(file), { recursive: true });
-  fs.writeFileSync(file, text);
+    plugin.onLoad({ filter: /\.ts$/ }, ({ path: file }) => ({
+      contents: fs.readFileSync(file, "utf8").replace(OWN_REQUIRE, ""),
+      loader: "ts",
+    }));
+  };
+  return { name: "linking", setup };
 }
 
-/** The licences of the packages whose code is in the bundle. */
-function licences({ inputs }) {
-  const folders = Object.keys(inputs).flatMap(
-    (file) => /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(file) ?? [],
-  );
-  const texts = [...new Set(folders)].sort().map((folder) => {
-    const read = (name) => fs.readFileSync(path.join(root, folder, name), "utf8");
-    const { name, version } = JSON.parse(read("package.json"));
-    return `${name} ${version}\n\n${read("LICENSE")}`;
-  });
-  return texts.join(`\n${"-".repeat(80)}\n\n`);
+/** Leaves one import in the output, with the path that it has there. */
+function importing(filter, outputPath) {
+  const setup = (plugin) =>
+    plugin.onResolve({ filter }, () => ({ path: outputPath, external: true }));
+  return { name: "importing", setup };
 }
 
-function writeEntry(name, exported) {
+/**
+ * Writes `bundle/<folder>/index.js`, and returns the names that it exports. Node finds the names for
+ * an `import` by scanning the file, which is slow for a large one.
+ */
+function writeRequireEntry(folder) {
+  const exported = createRequire(import.meta.url)(path.join(out, `${folder}.js`));
   const names = Object.keys(exported);
   // The bundler renames a class if another module has one of the same name.
   const renamed = names
     .filter((each) => typeof exported[each] === "function" && exported[each].name !== each)
     .map((each) => `Object.defineProperty(entry.${each}, "name", { value: "${each}" });\n`);
-  // Plain properties, unlike the bundler's getters, can be replaced by `jest.spyOn`.
   const assigned = names.map((each) => `exports.${each} = entry.${each};\n`);
   write(
-    path.join(out, name, "index.js"),
-    `"use strict";\nconst entry = require("../proglog.js").${name}();\n` +
+    path.join(out, folder, "index.js"),
+    `"use strict";\nconst entry = require("../${folder}.js");\n` +
       `Object.defineProperty(exports, "__esModule", { value: true });\n` +
       [...renamed, ...assigned].join(""),
   );
-  write(path.join(out, name, "index.mjs"), `export { ${names.join(", ")} } from "./index.js";\n`);
+  return names;
 }
 
-const common = { absWorkingDir: root, bundle: true, format: "cjs", logLevel: "warning" };
-const { metafile } = await build({
-  ...common,
-  entryPoints: ["entries"],
-  outfile: main,
-  platform: "node",
-  target: "node20.19",
+const common = { absWorkingDir: root, bundle: true, logLevel: "warning", metafile: true };
+const forPages = { ...common, target: "es2023" };
+const forNode = { ...common, platform: "node", target: "node20.19" };
+const asCommonJs = {
+  ...forNode,
+  format: "cjs",
   mainFields: ["module", "main"],
-  external: [...Object.keys(dependencies).filter((name) => !BUNDLED.includes(name))],
   inject: ["globals", "location"],
-  plugins: [redirect],
   // Jest rejects `import()` unless Node is started with a flag.
   supported: { "dynamic-import": false },
-  metafile: true,
-});
-// On its own, because an application's bundler for web pages must find none of Node's modules.
-await build({
-  ...common,
-  entryPoints: ["src/browser/index.ts"],
-  outfile: path.join(out, "browser", "index.js"),
-  target: "es2023",
-});
+};
+
+const results = await Promise.all([
+  build({
+    ...asCommonJs,
+    entryPoints: [...MODULES].map(([file, name]) => ({ in: file, out: name })),
+    outdir: out,
+    footer: { js: PLAIN_EXPORTS },
+    plugins: [linking(".")],
+  }),
+  build({
+    ...forNode,
+    format: "cjs",
+    entryPoints: [REAL_TIMERS],
+    outdir: out,
+    footer: { js: PLAIN_EXPORTS },
+  }),
+  build({
+    ...asCommonJs,
+    entryPoints: LIBRARIES.map((name) => ({ in: name, out: libraryFile(name) })),
+    outdir: out,
+    plugins: [linking("../..")],
+    // Names stay as they are, for stack traces.
+    minifyWhitespace: true,
+    lineLimit: 200,
+  }),
+  build({
+    ...forNode,
+    format: "esm",
+    entryPoints: ["src/cli/main.ts"],
+    outfile: path.join(dist, "cli", "main.js"),
+    plugins: [importing(/^\.\/program\.ts$/, "../bundle/cli/index.js")],
+  }),
+  build({
+    ...forPages,
+    format: "esm",
+    entryPoints: ["src/browser/index.ts", "src/base/index.ts"],
+    outdir: dist,
+    plugins: [importing(/^\.\.\/base\/index\.ts$/, "../base/index.js")],
+  }),
+  // On its own, because an application's bundler for web pages must find none of Node's modules.
+  build({
+    ...forPages,
+    format: "cjs",
+    entryPoints: ["src/browser/index.ts"],
+    outfile: path.join(out, "browser", "index.js"),
+  }),
+]);
 
 write(path.join(out, "package.json"), '{ "type": "commonjs" }\n');
-write(path.join(out, "LICENSES.txt"), licences(metafile));
-const bundle = createRequire(import.meta.url)(main);
-for (const name of ENTRIES) writeEntry(name, bundle[name]());
-// A test server that fake timers can stop has no use, so this path leads to the bundle too.
-write(path.join(dist, "testing", "index.js"), 'export * from "../bundle/testing/index.mjs";\n');
+for (const [name, folder] of Object.entries(PROTO_FOLDERS)) {
+  const from = path.join(root, "node_modules", folder);
+  fs.cpSync(from, path.join(out, "proto", name), { recursive: true });
+}
+const packages = bundledPackages(results.map(({ metafile }) => metafile));
+write(path.join(out, "LICENSES.txt"), licences(packages));
+write(path.join(out, "sbom.cdx.json"), sbom(packages));
 
-for (const file of fs.readdirSync(dist, { recursive: true })) {
-  const [folder] = file.split(path.sep);
-  if (!file.endsWith(".d.ts") || folder === "bundle" || folder === "cli") continue;
-  write(path.join(out, file), fs.readFileSync(path.join(dist, file)));
+write(path.join(out, "shared-opentelemetry-api.js"), SHARED_OPENTELEMETRY_API);
+writeRequireEntry("cli");
+for (const [folder, entry] of Object.entries(ENTRIES)) {
+  if (folder === "browser") continue;
+  const names = writeRequireEntry(folder).join(", ");
+  const text = `export { ${names} } from "../bundle/${folder}/index.js";\n`;
+  write(path.join(dist, entry, "index.js"), text);
 }

@@ -29,7 +29,7 @@ const installStamp = path.join(modules, ".setup-stamp");
 const dist = path.join(root, "dist");
 const main = path.join(dist, "cli", "main.js");
 const compiler = path.join(modules, "typescript", "bin", "tsc");
-const bundler = path.join(root, "scripts", "bundle.mjs");
+const scripts = path.join(root, "scripts");
 const buildStamp = ".build-stamp";
 const lockDirectory = path.join(root, ".setup-lock");
 
@@ -74,6 +74,8 @@ function installWanted() {
 function isInstalled(wanted) {
   if (readOrEmpty(installStamp) === wanted) return true;
   if (!matchesHiddenLockfile()) return false;
+  // The old stamp may be a hard link that another checkout shares.
+  fs.rmSync(installStamp, { force: true });
   fs.writeFileSync(installStamp, wanted);
   return true;
 }
@@ -144,10 +146,13 @@ function buildWanted() {
     .filter((name) => name.endsWith(".ts") && !/\.(test|system)\.ts$/.test(name))
     .sort();
   const parts = names.flatMap((name) => [name, fs.readFileSync(path.join(source, name))]);
-  for (const name of ["package-lock.json", "tsconfig.json", "tsconfig.build.json"]) {
+  for (const name of ["package.json", "package-lock.json", "tsconfig.json"]) {
     parts.push(fs.readFileSync(path.join(root, name)));
   }
-  return hash([...parts, fs.readFileSync(bundler)]);
+  for (const name of fs.readdirSync(scripts).sort()) {
+    if (name.endsWith(".mjs")) parts.push(fs.readFileSync(path.join(scripts, name)));
+  }
+  return hash(parts);
 }
 
 function isBuilt(wanted) {
@@ -156,22 +161,22 @@ function isBuilt(wanted) {
 
 /**
  * Compiles and bundles into dist.next/ and then renames it to dist/. This removes the output of deleted
- * sources, and dist/ is never incomplete. Types are not checked, which halves the time;
- * `npm run types` checks them.
+ * sources, and dist/ is never incomplete. Types are not checked; `npm run types` does that.
  */
 async function build(wanted) {
   say("compiling src/ into dist/…");
   const next = path.join(root, "dist.next");
   const old = path.join(root, "dist.old");
   for (const directory of [next, old]) fs.rmSync(directory, { recursive: true, force: true });
-  const project = path.join(root, "tsconfig.build.json");
-  const args = [compiler, "-p", project, "--noCheck", "--outDir", next];
-  const compiled = await run(process.execPath, args);
-  const { code, output } =
-    compiled.code === 0 ? await run(process.execPath, [bundler, next]) : compiled;
-  if (code !== 0) {
+  const steps = await Promise.all(
+    ["bundle.mjs", "declarations.mjs"].map((name) =>
+      run(process.execPath, [path.join(scripts, name), next]),
+    ),
+  );
+  const failed = steps.find(({ code }) => code !== 0);
+  if (failed !== undefined) {
     fs.rmSync(next, { recursive: true, force: true });
-    process.stderr.write(output);
+    process.stderr.write(failed.output);
     throw new SetupError(
       'src/ does not compile: fix the errors above, then check with "npm run types"',
     );

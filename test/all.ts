@@ -16,6 +16,7 @@
  * from one queue. Files must therefore not use hooks outside a `describe`, and must close what they
  * open.
  */
+import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readdirSync } from "node:fs";
 import { availableParallelism, tmpdir } from "node:os";
 import { dirname, isAbsolute, join, relative, resolve } from "node:path";
@@ -35,6 +36,8 @@ interface Tier {
   /** The slowest files, which start first so that they do not delay the end. */
   readonly first: readonly string[];
   readonly silentMsMax: number;
+  /** Whether tests run the files in `dist/`. */
+  readonly needsBuild: boolean;
 }
 
 const DEEP = ".deep.test.ts";
@@ -48,6 +51,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
     filesPerProcess: Infinity,
     first: ["sim/sim", "test/cluster/", "test/access/", "test/replica/"],
     silentMsMax: 300_000,
+    needsBuild: false,
   },
   deep: {
     suffix: DEEP,
@@ -55,6 +59,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
     filesPerProcess: Infinity,
     first: ["sim/bugs/", "test/log/", "/readme.", "test/package/package", "sim/storms"],
     silentMsMax: 300_000,
+    needsBuild: true,
   },
   // Each test has its own ports, folders, networks and file systems.
   system: {
@@ -80,6 +85,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/disk-full-cluster.",
     ],
     silentMsMax: 600_000,
+    needsBuild: true,
   },
 };
 
@@ -205,6 +211,12 @@ function debugTelemetryFolder(): string {
   return folder;
 }
 
+/** Brings `dist/` up to date. Returns whether that succeeded. */
+function build(): boolean {
+  const setup = join(import.meta.dirname, "..", "scripts", "setup.mjs");
+  return spawnSync(process.execPath, [setup, "--build"], { stdio: "inherit" }).status === 0;
+}
+
 function readArguments(): Arguments {
   const { values, positionals } = parseArgs({
     allowPositionals: true,
@@ -246,6 +258,7 @@ async function main(): Promise<number> {
     process.stdout.write(`${files.join("\n")}\n`);
     return 0;
   }
+  if (tier.needsBuild && !build()) return 1;
   const interrupted = new AbortController();
   for (const signal of ["SIGINT", "SIGTERM"] as const) {
     process.once(signal, () => interrupted.abort());

@@ -32,6 +32,7 @@ const WORKER_SOURCE = `
     });
   });`;
 
+const require = createRequire(import.meta.url);
 const decoder = new ZSTDDecoder();
 let loaded: Promise<unknown> | undefined;
 const workerTurns = new Semaphore(1);
@@ -90,7 +91,7 @@ async function decodeInWorker(frames: Uint8Array, bytesMax: number): Promise<Uin
 }
 
 function startWorker(): Worker {
-  const workerData = pathToFileURL(createRequire(import.meta.url).resolve("zstddec")).href;
+  const workerData = pathToFileURL(require.resolve("zstddec")).href;
   // The options of the program, such as loaders and preloaded modules, are not for this thread.
   return new Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData });
 }

@@ -1,11 +1,21 @@
+import { createRequire } from "node:module";
 import type { Server, ServerWritableStream } from "@grpc/grpc-js";
-import { HealthImplementation, service as HEALTH_SERVICE } from "grpc-health-check";
+import type * as Library from "grpc-health-check";
 import { LOG_SERVICE } from "../api/index.ts";
+import { addLazyService } from "./lazy-service.ts";
+
+const require = createRequire(import.meta.url);
 
 type WatchCall = ServerWritableStream<{ service: string }, { status: string }>;
 
 /** The empty name is the whole server. */
 const SERVICES = ["", LOG_SERVICE];
+
+const METHODS = [
+  { path: "/grpc.health.v1.Health/Check", requestStream: false, responseStream: false },
+  { path: "/grpc.health.v1.Health/List", requestStream: false, responseStream: false },
+  { path: "/grpc.health.v1.Health/Watch", requestStream: false, responseStream: true },
+];
 
 const UNKNOWN = Object.freeze({ service: "?" });
 
@@ -14,7 +24,7 @@ const UNKNOWN = Object.freeze({ service: "?" });
  * name that was ever watched, and does not end its streams at shutdown.
  */
 export class Health {
-  readonly #library: HealthImplementation;
+  #library: Library.HealthImplementation | undefined;
   readonly #watchers = new Set<WatchCall>();
   readonly #serving = new Map<string, boolean>();
 
@@ -22,7 +32,6 @@ export class Health {
 
   /** `names`: all services that can be checked. */
   constructor(serving: boolean, names: readonly string[] = SERVICES) {
-    this.#library = new HealthImplementation();
     this.setServing(serving, names);
   }
 
@@ -30,7 +39,7 @@ export class Health {
   setServing(serving: boolean, names: readonly string[] = [...this.#serving.keys()]): void {
     for (const name of names) {
       this.#serving.set(name, serving);
-      this.#library.setStatus(name, statusWord(serving));
+      this.#library?.setStatus(name, statusWord(serving));
     }
     for (const call of this.#watchers) this.#sendStatus(call);
   }
@@ -42,7 +51,13 @@ export class Health {
     this.#watchers.clear();
   }
 
+  /** Loads the library now. For a port that exists to be probed. */
   addToServer(server: Pick<Server, "addService">): void {
+    if (this.#library === undefined) {
+      this.#library = new (loadLibrary().HealthImplementation)();
+      for (const [name, serving] of this.#serving)
+        this.#library.setStatus(name, statusWord(serving));
+    }
     this.#library.addToServer({
       addService: (definition, handlers) =>
         server.addService(definition, {
@@ -52,6 +67,11 @@ export class Health {
           },
         }),
     });
+  }
+
+  /** Loads the library at the first call. */
+  addLazilyToServer(server: Pick<Server, "addService">): void {
+    addLazyService(server, METHODS, (loading) => this.addToServer(loading));
   }
 
   #watch(call: WatchCall): void {
@@ -72,12 +92,16 @@ export class Health {
   }
 }
 
+function loadLibrary(): typeof Library {
+  return require("grpc-health-check") as typeof Library;
+}
+
 function statusWord(serving: boolean): "SERVING" | "NOT_SERVING" {
   return serving ? "SERVING" : "NOT_SERVING";
 }
 
 /** The serialized descriptor of `grpc/health/v1/health.proto`, with its imports. */
 export function healthFileDescriptors(): Buffer[] {
-  const [method] = Object.values(HEALTH_SERVICE);
+  const [method] = Object.values(loadLibrary().service);
   return method?.requestType.fileDescriptorProtos ?? [];
 }

@@ -1,13 +1,7 @@
 import type { Http2Server } from "node:http2";
 import type { Duplex } from "node:stream";
 import { Server } from "@grpc/grpc-js";
-import { ReflectionService } from "@grpc/reflection";
-import {
-  CLUSTER_FILE_DESCRIPTOR,
-  CLUSTER_METHODS,
-  LOG_FILE_DESCRIPTOR,
-  LOG_METHODS,
-} from "../api/index.ts";
+import { CLUSTER_METHODS, LOG_METHODS } from "../api/index.ts";
 import { ProglogError, silentObserver } from "../base/index.ts";
 import type { CallObserver, Observer } from "../base/index.ts";
 import type { StreamReceiver } from "../http/index.ts";
@@ -17,10 +11,11 @@ import { authorizing } from "./authorization.ts";
 import { ClusterService } from "./cluster-service.ts";
 import { coalescing } from "./coalescing-call.ts";
 import { GrpcConnections } from "./connections.ts";
-import { Health, healthFileDescriptors } from "./health.ts";
+import { Health } from "./health.ts";
 import * as limits from "./limits.ts";
 import { LogService } from "./log-service.ts";
 import { localPortOf, openCallOf } from "./open-call.ts";
+import { addReflection } from "./reflection.ts";
 import { watching } from "./watched-call.ts";
 
 export interface GrpcServerOptions {
@@ -90,8 +85,8 @@ export class GrpcServer implements AsyncDisposable {
       this.#cluster = new ClusterService(options.control, options.tails.topics, events);
       services.addService(CLUSTER_METHODS, { ...this.#cluster.handlers() });
     }
-    this.#health.addToServer(services);
-    reflection().addToServer(services);
+    this.#health.addLazilyToServer(services);
+    addReflection(services);
     this.#connections.serve(this.#server);
     widenWindows(this.#server);
   }
@@ -179,17 +174,6 @@ export class GrpcServer implements AsyncDisposable {
     this.#server.forceShutdown();
     this.#connections.close();
   }
-}
-
-/** Reflection reads only the file descriptors; the other definitions may be empty. */
-function reflection(): ReflectionService {
-  const format = "Protocol Buffer 3 DescriptorProto";
-  const fileDescriptorProtos = [
-    LOG_FILE_DESCRIPTOR,
-    CLUSTER_FILE_DESCRIPTOR,
-    ...healthFileDescriptors(),
-  ];
-  return new ReflectionService({ files: { format, type: {}, fileDescriptorProtos } });
 }
 
 /**

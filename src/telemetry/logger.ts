@@ -1,8 +1,11 @@
-import { pino } from "pino";
+import { createRequire } from "node:module";
+import type * as Pino from "pino";
 import type { Fields, LogLevel } from "../base/index.ts";
 import { LineWriter } from "./line-writer.ts";
 import type { LineSink } from "./line-writer.ts";
 import { redacted } from "./redact.ts";
+
+const require = createRequire(import.meta.url);
 
 export interface LoggerOptions {
   readonly sink: LineSink;
@@ -15,10 +18,12 @@ export interface LoggerOptions {
 
 /** Writes one line per event to the sink. */
 export class Logger {
-  readonly #pino: pino.Logger;
+  readonly #pino: Pino.Logger;
   readonly #writer: LineWriter;
 
   constructor(options: LoggerOptions) {
+    // Loaded here, because a server inside a program has no logs by default.
+    const { pino } = require("pino") as typeof Pino;
     const { level, format, onDropped } = options;
     const writer = new LineWriter(options.sink, onDropped);
     const write = format === "json" ? writer.write : (line: string) => writer.write(asText(line));

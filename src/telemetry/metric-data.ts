@@ -1,11 +1,15 @@
+import { createRequire } from "node:module";
 import { ValueType } from "@opentelemetry/api";
 import type { HrTime } from "@opentelemetry/api";
 import { hrTime } from "@opentelemetry/core";
-import { PrometheusSerializer } from "@opentelemetry/exporter-prometheus";
-import { AggregationTemporality, DataPointType } from "@opentelemetry/sdk-metrics";
+import type * as Prometheus from "@opentelemetry/exporter-prometheus";
+import type * as Sdk from "@opentelemetry/sdk-metrics";
 import type { DataPoint, Histogram, MetricData, ResourceMetrics } from "@opentelemetry/sdk-metrics";
 import type { Resource } from "@opentelemetry/resources";
 import type { Metric, Registry, Series } from "./registry.ts";
+
+// The SDK and the exporter are loaded when the metrics are first read.
+const require = createRequire(import.meta.url);
 
 /** OpenTelemetry's instrumentation scope. */
 const SCOPE = { name: "proglog" };
@@ -20,7 +24,8 @@ export function resourceMetrics(
   startTime: HrTime,
 ): ResourceMetrics {
   const times = { startTime, endTime: hrTime() };
-  const metrics = registry.collect().map((metric) => metricData(metric, times));
+  const sdk = require("@opentelemetry/sdk-metrics") as typeof Sdk;
+  const metrics = registry.collect().map((metric) => metricData(sdk, metric, times));
   return { resource, scopeMetrics: [{ scope: SCOPE, metrics }] };
 }
 
@@ -29,7 +34,8 @@ interface Times {
   readonly endTime: HrTime;
 }
 
-function metricData({ definition, series }: Metric, times: Times): MetricData {
+function metricData(sdk: typeof Sdk, { definition, series }: Metric, times: Times): MetricData {
+  const { AggregationTemporality, DataPointType } = sdk;
   const { name, help, kind } = definition;
   const base = {
     descriptor: {
@@ -59,10 +65,10 @@ function histogramOf({ distribution }: Series): Histogram {
   return { buckets: { boundaries: [...bounds], counts: [...counts] }, sum, count };
 }
 
-// The names already have their prefix. Timestamps and scope labels are omitted.
-const serializer = new PrometheusSerializer("", false, undefined, true, true);
-
 /** Source: Prometheus, "Exposition formats", text format 0.0.4. */
 export function prometheusText(metrics: ResourceMetrics): string {
-  return serializer.serialize(metrics);
+  const { PrometheusSerializer } =
+    require("@opentelemetry/exporter-prometheus") as typeof Prometheus;
+  // The names already have their prefix. Timestamps and scope labels are omitted.
+  return new PrometheusSerializer("", false, undefined, true, true).serialize(metrics);
 }

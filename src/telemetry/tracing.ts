@@ -1,16 +1,15 @@
+import { createRequire } from "node:module";
 import { ROOT_CONTEXT, SpanKind, SpanStatusCode, trace, TraceFlags } from "@opentelemetry/api";
 import type { Span as OtelSpan, Tracer as OtelTracer } from "@opentelemetry/api";
 import type { Resource } from "@opentelemetry/resources";
-import {
-  AlwaysOnSampler,
-  BatchSpanProcessor,
-  SimpleSpanProcessor,
-  TracerProvider,
-} from "@opentelemetry/sdk-trace";
+import type * as Sdk from "@opentelemetry/sdk-trace";
 import type { SpanExporter } from "@opentelemetry/sdk-trace";
 import type { CallFacts, CallKind, Fields, Span } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import { plainText } from "./redact.ts";
+
+// The SDK is loaded at the start of a server that has an exporter.
+const require = createRequire(import.meta.url);
 
 interface TracingOptions {
   readonly resource: Resource;
@@ -28,22 +27,23 @@ interface TracingOptions {
 
 /** Creates spans for the sampled calls only. */
 export class Tracing {
-  readonly #provider: TracerProvider;
+  readonly #provider: Sdk.TracerProvider;
   readonly #tracer: OtelTracer;
   readonly #options: TracingOptions;
 
   constructor(options: TracingOptions) {
+    const sdk = require("@opentelemetry/sdk-trace") as typeof Sdk;
     this.#options = options;
     const spanProcessors = options.exporters.map(
-      (exporter) => new SimpleSpanProcessor({ exporter }),
+      (exporter) => new sdk.SimpleSpanProcessor({ exporter }),
     );
     const { collector } = options;
     // Sampling is decided before a span is created, so every created span is recorded.
-    this.#provider = new TracerProvider({
+    this.#provider = new sdk.TracerProvider({
       resource: options.resource,
-      sampler: new AlwaysOnSampler(),
+      sampler: new sdk.AlwaysOnSampler(),
       spanProcessors:
-        collector === undefined ? spanProcessors : [...spanProcessors, batchesFor(collector)],
+        collector === undefined ? spanProcessors : [...spanProcessors, batchesFor(sdk, collector)],
     });
     this.#tracer = this.#provider.getTracer("proglog");
   }
@@ -82,8 +82,8 @@ export class Tracing {
   }
 }
 
-function batchesFor(exporter: SpanExporter): BatchSpanProcessor {
-  return new BatchSpanProcessor({ exporter, maxQueueSize: limits.spansWaitingMax });
+function batchesFor(sdk: typeof Sdk, exporter: SpanExporter): Sdk.BatchSpanProcessor {
+  return new sdk.BatchSpanProcessor({ exporter, maxQueueSize: limits.spansWaitingMax });
 }
 
 class RecordedSpan implements Span {

@@ -1,7 +1,7 @@
-import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { pathToFileURL } from "node:url";
-import type * as TypeScript from "typescript";
+import { promisify } from "node:util";
 import { MISTAKES } from "../../sim/bugs/index.ts";
 import type { Mistake } from "../../sim/bugs/index.ts";
 import { root } from "../support/root.ts";
@@ -43,7 +43,7 @@ export function sourceWith({ name, file, find, replace }: Mistake): string {
 }
 
 /**
- * Copies the compiled program, and recompiles the file with the bug. Returns the copy's `main.js`.
+ * Builds a copy of the source with the bug. Returns the copy's `main.js`.
  * The released program has no way to enable a bug.
  */
 export async function plantedMain(bug: string, folder: string): Promise<string> {
@@ -51,24 +51,12 @@ export async function plantedMain(bug: string, folder: string): Promise<string> 
   if (mistake === undefined) throw new Error(`there is no planted bug "${bug}"`);
   const { file } = mistake;
   const source = sourceWith(mistake);
-  mkdirSync(folder, { recursive: true });
-  cpSync(join(root, "dist"), join(folder, "dist"), { recursive: true });
-  cpSync(join(root, "package.json"), join(folder, "package.json"));
-  cpSync(join(root, "proto"), join(folder, "proto"), { recursive: true });
+  for (const name of ["src", "scripts", "package.json", "tsconfig.json"]) {
+    cpSync(join(root, name), join(folder, name), { recursive: true });
+  }
   symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
-  const text = await compiled(source);
-  const built = file.replace(/^src/, "dist").replace(/ts$/, "js");
-  writeFileSync(join(folder, built), text);
-  return join(folder, "dist", "cli", "main.js");
-}
-
-async function compiled(source: string): Promise<string> {
-  const path = pathToFileURL(join(root, "node_modules", "typescript", "lib", "typescript.js")).href;
-  const { default: compiler } = (await import(path)) as { readonly default: typeof TypeScript };
-  const read = (file: string): string => readFileSync(file, "utf8");
-  const config = compiler.readConfigFile(join(root, "tsconfig.json"), read);
-  const { options } = compiler.parseJsonConfigFileContent(config.config, compiler.sys, root);
-  const emits = { noEmit: false, sourceMap: false, declaration: false };
-  const compilerOptions = { ...options, ...emits, module: compiler.ModuleKind.ESNext };
-  return compiler.transpileModule(source, { compilerOptions }).outputText;
+  writeFileSync(join(folder, file), source);
+  const dist = join(folder, "dist");
+  await promisify(execFile)(process.execPath, [join(folder, "scripts", "bundle.mjs"), dist]);
+  return join(dist, "cli", "main.js");
 }

@@ -25,7 +25,7 @@ const NAMES: Readonly<Record<string, string>> = {
 };
 
 const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
-  exports: Record<string, { import: { types: string } }>;
+  exports: Record<string, { default: { types: string } }>;
 };
 
 test("the package has five entry points", () => {
@@ -34,8 +34,11 @@ test("the package has five entry points", () => {
 
 for (const [entry, names] of Object.entries(NAMES)) {
   test(`${join("proglog", entry)} exports the names of all releases, and no others`, async () => {
-    const declarations = exports[entry]?.import.types ?? "";
-    const source = join(root, declarations.replace("dist/", "src/").replace(/\.d\.ts$/, ".ts"));
+    const declarations = exports[entry]?.default.types ?? "";
+    const source = join(
+      root,
+      declarations.replace("dist/bundle/", "src/").replace(/\.d\.ts$/, ".ts"),
+    );
     const values = (await import(pathToFileURL(source).href)) as object;
     assert.deepEqual(Object.keys(values), names.split(/\s+/));
   });

@@ -9,13 +9,13 @@ import { freePorts, makeFolder, runProgram, startProgram } from "../support/prog
 import { root } from "../support/root.ts";
 import { firstSession, needsCurl } from "../support/sessions.ts";
 
-test("dependencies without a stable interface accept no new minor version", () => {
-  const { dependencies } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
-    dependencies: Readonly<Record<string, string>>;
+test("libraries without a stable interface accept no new minor version", () => {
+  const { devDependencies } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
+    devDependencies: Readonly<Record<string, string>>;
   };
   // The pinned OpenTelemetry packages reject later minor versions of @opentelemetry/api.
   const unstable = /^@grpc\/grpc-js$|^@opentelemetry\//;
-  for (const [name, range] of Object.entries(dependencies)) {
+  for (const [name, range] of Object.entries(devDependencies)) {
     if (unstable.test(name)) assert.match(range, /^~?\d/, name);
   }
 });

@@ -17,10 +17,11 @@ const LOCKFILE = JSON.stringify({
   packages: { "": { name: "tiny", version: "1.0.0" } },
 });
 
-/** Stand-in for tsc: copies src/main.ts to main.js, and counts its runs. */
+/** Stand-in for the bundler: copies src/main.ts to main.js, and counts its runs. */
 const COMPILER = `
-const fs = require("node:fs"), path = require("node:path");
-const out = process.argv[process.argv.indexOf("--outDir") + 1];
+import fs from "node:fs";
+import path from "node:path";
+const out = process.argv[2];
 fs.appendFileSync("runs", "x");
 if (fs.readFileSync("src/main.ts", "utf8").includes("mistake")) {
   console.log("src/main.ts(1,1): error TS0: a mistake");
@@ -62,14 +63,14 @@ function makeCheckout(t: TestContext, options: { installed: boolean }): Checkout
   );
   write("package-lock.json", LOCKFILE);
   write("tsconfig.json", "{}");
-  write("tsconfig.build.json", "{}");
   write("src/main.ts", "console.log(1);\n");
-  write("scripts/bundle.mjs", "");
+  write("scripts/bundle.mjs", COMPILER);
+  write("scripts/declarations.mjs", "");
   for (const name of ["scripts/setup.mjs", "scripts/start.mjs", "proglog.cmd"]) {
     write(name, fs.readFileSync(path.join(root, name), "utf8"));
   }
   if (options.installed) {
-    write("node_modules/typescript/bin/tsc", COMPILER);
+    write("node_modules/typescript/bin/tsc", "");
     const stamp = createHash("sha256").update(LOCKFILE).update("\0").digest("hex");
     write("node_modules/.setup-stamp", stamp);
   }
@@ -272,7 +273,6 @@ describe("Windows", () => {
     const installed = await runProgram(process.execPath, [setup], { env });
     assert.equal(installed.code, 0, installed.err);
 
-    checkout.write("node_modules/typescript/bin/tsc", COMPILER);
     checkout.write("src/main.ts", MAIN);
     const command = 'proglog produce --key "two words"';
     const { err, out } = await runProgram("cmd", ["/d", "/s", "/c", command], {

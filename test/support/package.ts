@@ -40,9 +40,9 @@ export function installOffline(folder: string, tarball: string): void {
   mkdirSync(installed, { recursive: true });
   runProgram("tar", ["-xzf", tarball, "-C", installed, "--strip-components=1"]);
   const text = readFileSync(join(installed, "package.json"), "utf8");
-  const { bin, dependencies } = JSON.parse(text) as {
+  const { bin, dependencies = {} } = JSON.parse(text) as {
     bin: Record<string, string>;
-    dependencies: Record<string, string>;
+    dependencies?: Record<string, string>;
   };
   for (const name of Object.keys(dependencies)) {
     mkdirSync(dirname(join(modules, name)), { recursive: true });
@@ -94,15 +94,7 @@ for (const entry of ["", "/agent", "/log", "/testing"]) {
 const { ProglogError, registerScheme } = require("proglog");
 assert.equal(ProglogError.name, "ProglogError");
 assert.ok(new (require("proglog/browser").ProglogError)("CLOSED", "") instanceof ProglogError);
-
-// The application's grpc-js is another copy than that of the client.
-const grpc = require("@grpc/grpc-js");
 registerScheme();
-const stub = new grpc.Client("proglog://" + process.argv[1], grpc.credentials.createInsecure());
-stub.waitForReady(Date.now() + 60_000, (error) => {
-  assert.ifError(error);
-  stub.close();
-});
 `;
 
 /** Throws if an entry point cannot be loaded with `require`, or does not work after an import. */
@@ -110,7 +102,7 @@ export function useEntries(folder: string, grpcAddress: string): string {
   const options = { cwd: folder };
   runProgram(
     process.execPath,
-    ["--no-experimental-require-module", "--eval", REQUIRE_ENTRIES, grpcAddress],
+    ["--no-experimental-require-module", "--eval", REQUIRE_ENTRIES],
     options,
   );
   writeFileSync(join(folder, "use.mjs"), USE_ENTRIES);

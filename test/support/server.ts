@@ -37,8 +37,8 @@ export async function startServer(
   return running.agent;
 }
 
-/** Node's arguments to run the command line from its sources. */
-export const CLI: readonly string[] = ["--import", "tsx", join(root, "src", "cli", "main.ts")];
+/** Node's arguments to run the command line as it ships. Only for deep and system tests, before which the runner builds it. */
+export const CLI: readonly string[] = [join(root, "dist", "cli", "main.js")];
 
 /** Variables for a server on free ports, which it prints in its ready line. */
 export const FREE_PORTS: Readonly<Record<string, string>> = {

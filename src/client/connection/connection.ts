@@ -28,7 +28,7 @@ import {
   secureCredentials,
   type TlsMaterial,
 } from "./credentials.ts";
-import { registerScheme } from "./proglog-scheme.ts";
+import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
 import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-connection.ts";
 import { TlsFiles } from "./tls-files.ts";
 import { tlsNameOf } from "./tls-name.ts";
@@ -280,7 +280,7 @@ function openChannel(
   credentials: ChannelCredentials,
   options: ChannelOptions,
 ): GrpcClient {
-  registerScheme();
+  registerSchemeWithLoaded();
   const { target, isCluster } = targetOf(address);
   // Behind one proxy, the client could not choose among the servers.
   const proxy = isCluster ? { "grpc.enable_http_proxy": 0 } : {};

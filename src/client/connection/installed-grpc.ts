@@ -1,7 +1,19 @@
-import { experimental } from "@grpc/grpc-js";
+import { createRequire } from "node:module";
+import type * as Grpc from "@grpc/grpc-js";
+
+const require = createRequire(import.meta.url);
 
 /**
- * The registries of the `@grpc/grpc-js` that an application imports. The bundle has a copy of its
- * own, and `scripts/bundle.mjs` leaves only the import of this file as it is.
+ * The `@grpc/grpc-js` that the application has installed, if any; without `loads`, only if it is
+ * loaded already. The bundle has a copy of its own, and `scripts/bundle.mjs` leaves only the
+ * imports of this file as they are.
  */
-export const installedRegistries: typeof experimental = experimental;
+export function installedGrpc({ loads }: { readonly loads: boolean }): typeof Grpc | undefined {
+  try {
+    if (!loads && !(require.resolve("@grpc/grpc-js") in require.cache)) return undefined;
+    return require("@grpc/grpc-js") as typeof Grpc;
+  } catch {
+    // Node, test runners and bundlers each report a missing package in their own way.
+    return undefined;
+  }
+}

@@ -1,7 +1,7 @@
 import { experimental, status } from "@grpc/grpc-js";
 import { formatHostPort, type HostPort, parseSeeds, SCHEME } from "./addresses.ts";
 import { BALANCER_NAME, ClusterBalancer } from "./balancer.ts";
-import { installedRegistries } from "./installed-grpc.ts";
+import { installedGrpc } from "./installed-grpc.ts";
 import { ROUTE_KEY, routeOf } from "./route.ts";
 
 type Target = ConstructorParameters<ResolverConstructor>[0];
@@ -75,19 +75,28 @@ class ClusterResolver implements experimental.Resolver {
   }
 }
 
-let isRegistered = false;
+const registered = new Set<object>();
+
+function registerWith(registries: typeof experimental | undefined): void {
+  if (registries === undefined || registered.has(registries)) return;
+  registered.add(registries);
+  registries.registerLoadBalancerType(BALANCER_NAME, ClusterBalancer, ClusterConfig);
+  registries.registerResolver(SCHEME, ClusterResolver);
+}
+
+/** For `connect`, which does not load the application's grpc-js, but serves one that is loaded. */
+export function registerSchemeWithLoaded(): void {
+  registerWith(experimental);
+  registerWith(installedGrpc({ loads: false })?.experimental);
+}
 
 /**
- * Registers the scheme `proglog://host:port,host:port` with `@grpc/grpc-js`. A channel with such an
- * address finds the servers of the cluster, sends appends to the leader and reads to the followers,
- * and follows changes. `connect` calls this itself. Call it once if you create your own gRPC
- * client.
+ * Registers the scheme `proglog://host:port,host:port` with the `@grpc/grpc-js` that your program
+ * has installed. A channel with such an address finds the servers of the cluster, sends appends to
+ * the leader and reads to the followers, and follows changes. Call it once if you create your own
+ * gRPC client.
  */
 export function registerScheme(): void {
-  if (isRegistered) return;
-  isRegistered = true;
-  for (const registries of new Set([experimental, installedRegistries])) {
-    registries.registerLoadBalancerType(BALANCER_NAME, ClusterBalancer, ClusterConfig);
-    registries.registerResolver(SCHEME, ClusterResolver);
-  }
+  registerWith(experimental);
+  registerWith(installedGrpc({ loads: true })?.experimental);
 }

@@ -1,0 +1,20 @@
+/** What the scripts of the build share. */
+import * as fs from "node:fs";
+import * as path from "node:path";
+
+export const root = path.dirname(import.meta.dirname);
+export const manifest = JSON.parse(fs.readFileSync(path.join(root, "package.json"), "utf8"));
+
+/** The entry points: the folder in `src/`, and the folder in `dist/`. */
+export const ENTRIES = {
+  client: "client",
+  embedded: "log",
+  agent: "agent",
+  browser: "browser",
+  testing: "testing",
+};
+
+export function write(file, text) {
+  fs.mkdirSync(path.dirname(file), { recursive: true });
+  fs.writeFileSync(file, text);
+}
