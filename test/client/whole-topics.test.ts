@@ -205,6 +205,41 @@ describe("the client with a server", () => {
     assert.equal((await other.produce({ key: "a", value: "x" })).partition, 0);
   });
 
+  test("with create, keys follow the partitions of a topic that is created at the same time", async () => {
+    const late = client.topic("late", { partition: "all", create: true });
+    await using producer = late.producer();
+    await producer.identify();
+    await using other = server.client();
+    await other.createTopic("late", { partitions: 5, ifMissing: true });
+    for (const key of KEYS) await producer.send({ key, value: key });
+    await producer.flush();
+
+    const racing = client.topic("racing", { partition: "all", create: true });
+    const produced = KEYS.map((key) => racing.produce({ key, value: key }));
+    await Promise.all([
+      other.createTopic("racing", { partitions: 5, ifMissing: true }),
+      ...produced,
+    ]);
+
+    for (const topic of [late, racing]) {
+      const { length } = await topic.offsets();
+      const read = await all(topic.records());
+      assert.equal(read.length, KEYS.length);
+      for (const each of read) assert.equal(each.partition, placeOf(each.text(), length));
+    }
+  });
+
+  test("calls that wait for the creation of their topic keep their order", async () => {
+    const topic = client.topic("in-order", { partition: "all", create: true });
+    const produced = [];
+    for (let at = 0; at < 30; at++) {
+      produced.push(topic.produce({ key: "k", value: "x" }));
+      await nextTurn();
+    }
+    const offsets = (await Promise.all(produced)).map(({ offset }) => offset);
+    assert.deepEqual(offsets, [...offsets.keys()]);
+  });
+
   test("an expected offset is rejected for a whole topic", async () => {
     const topic = client.topic("unused", { partition: "all", create: true });
     const refused = { code: "INVALID_ARGUMENT", notAppended: true };

@@ -1,11 +1,13 @@
 import {
   decodeGetOffsetsResponse,
   decodeListTopicsResponse,
+  decodeProduceAllResponse,
   encodeGetOffsetsRequest,
   encodeListTopicsRequest,
+  encodeProduceAllRequest,
   type RequestedTarget,
 } from "../../api/index.ts";
-import { DEFAULT_TOPIC, ProglogError, type TopicInfo } from "../../base/index.ts";
+import { DEFAULT_TOPIC, encodeBatch, ProglogError, type TopicInfo } from "../../base/index.ts";
 import { checkSignal, unlessAborted } from "../abort.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
@@ -42,6 +44,7 @@ export class PartitionCounts {
   readonly #calls: Calls;
   readonly #known = new Map<string, Known>();
   readonly #asking = new Map<string, Promise<number>>();
+  readonly #creating = new Map<string, Promise<number>>();
   readonly #watches = new Map<string, Watch>();
 
   constructor(calls: Calls) {
@@ -80,16 +83,25 @@ export class PartitionCounts {
     if (known.topicEpoch !== topicEpoch) this.forget(topic);
   }
 
-  /** Asks for the number. A missing topic that the append creates has one partition. */
+  /**
+   * Asks for the number. With `create`, a missing topic is created first: another program may be
+   * creating it at the same time, with more than one partition.
+   */
   async forAppend(
     { log, create }: RequestedTarget,
     signal: AbortSignal | undefined,
   ): Promise<number> {
     try {
       checkSignal(signal);
-      return await unlessAborted(this.#askShared(log), signal);
+      // Waits behind the appends that found the topic missing, so that it does not overtake them.
+      const creating = create === true ? this.#creating.get(log) : undefined;
+      try {
+        return await unlessAborted(creating ?? this.#askShared(log), signal);
+      } catch (error) {
+        if (create !== true || creating !== undefined || !isUnknown(error)) throw error;
+      }
+      return await unlessAborted(this.#createShared(log), signal);
     } catch (error) {
-      if (create === true && isUnknown(error)) return 1;
       throw notSent(error);
     }
   }
@@ -165,6 +177,22 @@ export class PartitionCounts {
     await this.#askShared(topic).catch(() => undefined);
   }
 
+  /** Creates a topic unless it exists, and asks for its number. */
+  #createShared(topic: string): Promise<number> {
+    const running = this.#creating.get(topic);
+    if (running !== undefined) return running;
+    const calls = this.#calls;
+    const creating = calls
+      .reading(undefined, (timeoutMs) => createByAppend(calls.connection, topic, { timeoutMs }))
+      .then(() => {
+        this.forget(topic);
+        return this.#askShared(topic);
+      })
+      .finally(() => this.#creating.delete(topic));
+    this.#creating.set(topic, creating);
+    return creating;
+  }
+
   /** Concurrent appends share one request, so it has no caller's signal. */
   #askShared(topic: string): Promise<number> {
     if (topic === DEFAULT_TOPIC) return Promise.resolve(1);
@@ -212,6 +240,25 @@ async function askCount(
     throw error;
   }
   throw new ProglogError("INTERNAL", `the server has offsets for partition ${partition}`);
+}
+
+/**
+ * Creates a topic, unless it exists, by an append for an offset that it cannot have. Unlike
+ * `CreateTopic`, that needs only the permission to produce. It may be repeated.
+ */
+async function createByAppend(
+  connection: Connection,
+  log: string,
+  options: AttemptOptions,
+): Promise<void> {
+  const batch = encodeBatch([{ value: null }], { nowMs: 0 });
+  const expectedOffset = Number.MAX_SAFE_INTEGER;
+  const request = encodeProduceAllRequest([{ log, create: true, batch, expectedOffset }]);
+  try {
+    await connection.unary("ProduceAll", request, decodeProduceAllResponse, options);
+  } catch (error) {
+    if (ProglogError.from(error).code !== "OFFSET_MISMATCH") throw error;
+  }
 }
 
 /** The topic as one server knows it. Of all names with a prefix, the prefix itself is the first. */
