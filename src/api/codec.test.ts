@@ -157,12 +157,12 @@ test("ProduceGroup and its result: each codec reads what the other writes", () =
         notAppended,
       });
       const answer = { baseOffset: id, recordCount: 1, term: 3, timestampMs: 5, duplicate: false };
-      const results = [api.encodeProduceResponse(answer), api.toServiceError(error)];
+      const results = [answer, api.toServiceError(error)];
       const result = api.encodeProduceGroupResult({ id, parts: results });
       assert.equal(fromBinary(ProduceGroupResultSchema, result).results[0]?.response?.term, 3n);
       const [first, second] = api.decodeProduceGroupResult(result).parts;
-      assert.ok(first instanceof Uint8Array && second instanceof ProglogError);
-      assert.deepEqual(api.decodeProduceResponse(first), answer);
+      assert.ok(second instanceof ProglogError);
+      assert.deepEqual(first, answer);
       assert.deepEqual(
         [second.code, second.message, second.details, second.notAppended],
         [error.code, error.message, error.details, notAppended],

@@ -104,29 +104,41 @@ function measureStamp(stamp: ProducerStamp): number {
 }
 
 export function encodeProduceResponse(answer: AppendAnswer): Buffer {
+  const writer = new ProtoWriter(produceResponseSize(answer));
+  writeProduceResponse(writer, answer);
+  return writer.finish();
+}
+
+export function produceResponseSize(answer: AppendAnswer): number {
   const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = answer;
-  const writer = new ProtoWriter(
+  return (
     varintFieldSize(1, baseOffset) +
-      varintFieldSize(10, term) +
-      varintFieldSize(11, timestampMs) +
-      varintFieldSize(12, Number(duplicate)) +
-      varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch),
+    varintFieldSize(10, term) +
+    varintFieldSize(11, timestampMs) +
+    varintFieldSize(12, Number(duplicate)) +
+    varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch)
   );
+}
+
+export function writeProduceResponse(writer: ProtoWriter, answer: AppendAnswer): void {
+  const { baseOffset, term, timestampMs, duplicate, topicEpoch = 0 } = answer;
   writer.varintField(1, baseOffset);
   writer.varintField(10, term);
   writer.varintField(11, timestampMs);
   writer.varintField(12, Number(duplicate));
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
-  return writer.finish();
 }
 
 export function decodeProduceResponse(bytes: Uint8Array): AppendAnswer {
+  return readProduceResponse(new ProtoReader(bytes));
+}
+
+export function readProduceResponse(reader: ProtoReader): AppendAnswer {
   let baseOffset = 0;
   let term = 0;
   let timestampMs = 0;
   let duplicate = false;
   let topicEpoch: number | undefined;
-  const reader = new ProtoReader(bytes);
   while (reader.next()) {
     if (reader.field === 1) baseOffset = reader.safeUint64("offset");
     else if (reader.field === 10) term = reader.safeUint64("term");
@@ -135,6 +147,7 @@ export function decodeProduceResponse(bytes: Uint8Array): AppendAnswer {
     else if (reader.field === TOPIC_EPOCH_FIELD) topicEpoch = reader.safeUint64("topic_epoch");
     else reader.skip();
   }
-  const answer = { baseOffset, recordCount: 1, term, timestampMs, duplicate };
-  return topicEpoch === undefined ? answer : { ...answer, topicEpoch };
+  return topicEpoch === undefined
+    ? { baseOffset, recordCount: 1, term, timestampMs, duplicate }
+    : { baseOffset, recordCount: 1, term, timestampMs, duplicate, topicEpoch };
 }

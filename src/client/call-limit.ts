@@ -1,4 +1,4 @@
-import type { Semaphore } from "../base/index.ts";
+import { ProglogError, type Semaphore } from "../base/index.ts";
 import { unlessAborted } from "./abort.ts";
 import { notSent } from "./not-sent.ts";
 
@@ -12,23 +12,27 @@ export function withinLimit<T>(
   signal: AbortSignal | undefined,
   call: () => Promise<T>,
 ): Promise<T> {
-  const slot = semaphore.acquire();
-  return slot === undefined ? releasing(semaphore, call) : waiting(semaphore, slot, signal, call);
+  const slot = slotOf(semaphore, signal);
+  if (slot === undefined) return releasing(semaphore, call);
+  return slot.then(() => releasing(semaphore, call));
 }
 
-async function waiting<T>(
+/** Like `Semaphore.acquire`. If the signal is aborted first, it rejects, and there is no slot to release. */
+export function slotOf(
   semaphore: Semaphore,
-  slot: Promise<void>,
   signal: AbortSignal | undefined,
-  call: () => Promise<T>,
-): Promise<T> {
-  try {
-    await unlessAborted(slot, signal);
-  } catch (error) {
+): Promise<void> | undefined {
+  const slot = semaphore.acquire();
+  if (slot === undefined) return undefined;
+  return unlessAborted(slot, signal).catch((error: unknown) => {
     void slot.then(() => semaphore.release());
     throw notSent(error);
-  }
-  return releasing(semaphore, call);
+  });
+}
+
+export function timedOutInQueue(): ProglogError {
+  const message = "the time limit passed while earlier calls of this client were running";
+  return new ProglogError("DEADLINE_EXCEEDED", message, { notAppended: true });
 }
 
 async function releasing<T>(semaphore: Semaphore, call: () => Promise<T>): Promise<T> {

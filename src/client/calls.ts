@@ -6,7 +6,7 @@ import {
 } from "../api/index.ts";
 import { ProglogError, Semaphore } from "../base/index.ts";
 import { checkSignal } from "./abort.ts";
-import { withinLimit } from "./call-limit.ts";
+import { timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
 import { Consumers } from "./consume/consumers.ts";
 import * as limits from "./limits.ts";
@@ -35,15 +35,17 @@ export class Calls {
   /** Separate limits, so that unanswered appends do not delay reads. */
   readonly appends: Semaphore = new Semaphore(limits.clientCallsMax);
   readonly reads: Semaphore = new Semaphore(limits.clientCallsMax);
-  readonly #budget = new RetryBudget();
+  readonly budget: RetryBudget = new RetryBudget();
   /** The ends of the partitions that this client has written to. */
   readonly #ownEnds = new Map<string, OwnEnd>();
+  /** The last of them. */
+  #newest: (RequestedTopic & { readonly key: string }) | undefined;
 
   constructor(address: string, options: ConnectOptions) {
     checkTimeout(options.timeoutMs);
     this.connection = new Connection(address, options);
-    this.groups = new ProduceGroups(this.connection);
     this.consumers = new Consumers(this.connection);
+    this.groups = new ProduceGroups(this);
     this.counts = new PartitionCounts(this);
     this.unnamed = new UnnamedPartitions(this.connection, this.counts);
     this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, limits.timerMsMax);
@@ -74,7 +76,7 @@ export class Calls {
   ): Promise<T> {
     checkSignal(signal);
     const deadlineMs = performance.now() + this.timeoutMs;
-    const [policy, budget] = [this.retry, this.#budget];
+    const [policy, budget] = [this.retry, this.budget];
     // A call that may be repeated has a shorter time limit for each attempt, so that an
     // unresponsive server does not use up the whole time.
     const attemptMsMax = isRepeatable === isRetryable ? limits.attemptTimeoutMs : Infinity;
@@ -97,17 +99,27 @@ export class Calls {
     }: Pick<BatchAnswer, "baseOffset" | "recordCount" | "topicEpoch">,
   ): void {
     this.counts.sawEpoch(target.log, topicEpoch);
-    const key = partitionKey(target);
-    const known = this.ownEnd(target);
-    const end = laterEnd(known, { next: baseOffset + recordCount, topicEpoch });
-    // The oldest are forgotten first. The last used ones matter for reading what was just written.
+    const key = this.#use(target);
+    const known = this.#ownEnds.get(key) ?? NOTHING_WRITTEN;
+    this.#ownEnds.set(key, laterEnd(known, { next: baseOffset + recordCount, topicEpoch }));
+  }
+
+  /**
+   * Makes a partition the last one to be forgotten, and returns its key. The last used ones matter for
+   * reading what was just written.
+   */
+  #use({ log, partition }: RequestedTopic): string {
+    const newest = this.#newest;
+    if (newest?.log === log && newest.partition === partition) return newest.key;
+    const key = partitionKey({ log, partition });
+    const known = this.#ownEnds.get(key) ?? NOTHING_WRITTEN;
     this.#ownEnds.delete(key);
-    this.#ownEnds.set(key, end);
-    if (this.#ownEnds.size <= limits.clientPartitionsMax) return;
-    for (const [oldest] of this.#ownEnds) {
-      this.#ownEnds.delete(oldest);
-      return;
+    this.#ownEnds.set(key, known);
+    this.#newest = { log, partition, key };
+    if (this.#ownEnds.size > limits.clientPartitionsMax) {
+      this.#ownEnds.delete(this.#ownEnds.keys().next().value as string);
     }
+    return key;
   }
 
   ownEnd(target: RequestedTopic): OwnEnd {
@@ -139,16 +151,6 @@ function checkTimeout(timeoutMs: number | undefined): void {
   throw new ProglogError("INVALID_ARGUMENT", message);
 }
 
-function timedOutInQueue(): ProglogError {
-  const message = "the time limit passed while earlier calls of this client were running";
-  return new ProglogError("DEADLINE_EXCEEDED", message, { notAppended: true });
-}
-
 function isRetryable(error: ProglogError): boolean {
   return error.retryable;
-}
-
-/** Whether an append may be repeated: it certainly appended nothing. */
-export function isNotAppended(error: ProglogError): boolean {
-  return error.retryable && error.notAppended;
 }

@@ -103,20 +103,32 @@ export interface RetryOptions {
 
 /** Retries `attempt` as long as all options allow it, then throws the last error. */
 export async function retrying<T>(options: RetryOptions, attempt: () => Promise<T>): Promise<T> {
-  const { policy, budget, deadlineMs, isRepeatable, signal } = options;
-  const backoff = new Backoff(policy);
+  let backoff: Backoff | undefined;
   for (;;) {
-    let error: ProglogError;
     try {
       return await attempt();
     } catch (caught) {
-      error = caught as ProglogError;
+      backoff ??= new Backoff(options.policy);
+      await beforeRetry(options, backoff, caught as ProglogError);
     }
-    if (!isRepeatable(error) || backoff.failed(error)) throw error;
-    const pauseMs = Math.max(backoff.pauseMs(error), budget.take(performance.now()));
-    if (performance.now() + pauseMs + limits.attemptTimeMsMin > deadlineMs) throw error;
-    await waitFor(pauseMs, error, signal);
   }
+}
+
+/** Counts a failed attempt, and resolves when the next one may begin. Rejects if there is none. */
+export async function beforeRetry(
+  { budget, deadlineMs, isRepeatable, signal }: Omit<RetryOptions, "policy">,
+  backoff: Backoff,
+  error: ProglogError,
+): Promise<void> {
+  if (!isRepeatable(error) || backoff.failed(error)) throw error;
+  const pauseMs = Math.max(backoff.pauseMs(error), budget.take(performance.now()));
+  if (performance.now() + pauseMs + limits.attemptTimeMsMin > deadlineMs) throw error;
+  await waitFor(pauseMs, error, signal);
+}
+
+/** Whether an append may be repeated: it certainly appended nothing. */
+export function isNotAppended(error: ProglogError): boolean {
+  return error.retryable && error.notAppended;
 }
 
 /** The caller aborted between two attempts: the outcome is that of the last attempt. */

@@ -1,7 +1,6 @@
 import { context, ROOT_CONTEXT } from "@opentelemetry/api";
 import {
   decodeProduceAllResponse,
-  decodeProduceResponse,
   encodeProduceAllRequest,
   encodeProduceRequest,
   type Offsets,
@@ -16,10 +15,9 @@ import {
   type ProducerRecord,
   readError,
 } from "../base/index.ts";
-import { onAbort } from "./abort.ts";
+import { checkSignal, onAbort } from "./abort.ts";
 import { checkAppend } from "./arguments.ts";
-import { type Calls, isNotAppended } from "./calls.ts";
-import { type CallOptions, decodeAnswer } from "./connection/connection.ts";
+import type { Calls } from "./calls.ts";
 import { PartitionReader } from "./consume/partition-reader.ts";
 import type { BatchSource } from "./consume/read-batches.ts";
 import type { ReadRecord } from "./consume/read-record.ts";
@@ -32,6 +30,7 @@ import type {
   RecordsOptions,
 } from "./options.ts";
 import { Producer, type ProducerOptions } from "./produce/producer.ts";
+import { isNotAppended } from "./retry.ts";
 import { type Codec, json, type JsonValue } from "./typed/codec.ts";
 import { TypedLog } from "./typed/typed-log.ts";
 import { warnOfUnknown } from "./warnings.ts";
@@ -85,23 +84,29 @@ export class Topic {
    * When it is false, the record may have been appended; use a `producer` if you need safe retries.
    * A server of version 0.1.0 stores a null value as an empty one.
    */
-  async produce(input: ProducerRecord, options: ProduceOptions = {}): Promise<ProduceAnswer> {
-    warnOfUnknown("produce()", options, PRODUCE_OPTIONS);
-    const { expectedOffset } = options;
-    const record = checkAppend(input, expectedOffset);
-    this.#calls.unnamed.used(this.#target);
-    const stamp = undefined;
-    const request = encodeProduceRequest({ ...this.#target, record, expectedOffset, stamp });
-    const { signal } = options;
-    const response = await this.#calls.attempts(
-      { signal, isRepeatable: isNotAppended, turns: this.#calls.appends },
-      (timeoutMs) =>
-        this.#produceOnce(request, { signal, timeoutMs }, expectedOffset === undefined),
-    );
-    const answer = decodeAnswer(decodeProduceResponse, response);
-    this.#calls.acknowledged(this.#target, answer);
-    const { baseOffset, term, timestampMs, duplicate } = answer;
-    return { offset: baseOffset, term, timestampMs, duplicate };
+  produce(input: ProducerRecord, options: ProduceOptions = {}): Promise<ProduceAnswer> {
+    return new Promise((resolve, reject) => {
+      warnOfUnknown("produce()", options, PRODUCE_OPTIONS);
+      const { expectedOffset, signal } = options;
+      const record = checkAppend(input, expectedOffset);
+      checkSignal(signal);
+      const target = this.#target;
+      this.#calls.unnamed.used(target);
+      const { log, partition, create } = target;
+      const stamp = undefined;
+      const request = encodeProduceRequest({
+        log,
+        partition,
+        create,
+        record,
+        expectedOffset,
+        stamp,
+      });
+      // Only a call of its own can carry a trace.
+      const isUnary = expectedOffset !== undefined || context.active() !== ROOT_CONTEXT;
+      const deadlineMs = performance.now() + this.#calls.timeoutMs;
+      this.#calls.groups.begin({ request, target, isUnary, deadlineMs, signal, resolve, reject });
+    });
   }
 
   /** @private For `proglog mirror`: appends a RecordBatch to a topic, at this offset or not at all. */
@@ -110,7 +115,8 @@ export class Topic {
     expectedOffset: number,
     signal?: AbortSignal,
   ): Promise<void> {
-    const request = encodeProduceAllRequest([{ ...this.#target, batch, expectedOffset }]);
+    const { log, partition, create } = this.#target;
+    const request = encodeProduceAllRequest([{ log, partition, create, batch, expectedOffset }]);
     const { connection, appends: turns } = this.#calls;
     const answers = await this.#calls.attempts(
       { signal, isRepeatable: isNotAppended, turns },
@@ -118,25 +124,6 @@ export class Topic {
         connection.unary("ProduceAll", request, decodeProduceAllResponse, { signal, timeoutMs }),
     );
     for (const answer of answers) this.#calls.acknowledged(this.#target, answer);
-  }
-
-  /**
-   * Calls that are made together share a stream. A call with an expected offset, or within a trace,
-   * is a separate unary call.
-   */
-  async #produceOnce(
-    request: Buffer,
-    options: CallOptions & { readonly timeoutMs: number },
-    mayShare: boolean,
-  ): Promise<Uint8Array> {
-    const alone = (): Promise<Uint8Array> =>
-      this.#calls.connection.unary("Produce", request, (bytes) => bytes, options);
-    if (mayShare && context.active() === ROOT_CONTEXT) {
-      return this.#calls.groups.call(request, options, alone);
-    }
-    // Sends the waiting calls first, to keep the order of the calls as far as the network does.
-    this.#calls.groups.flush();
-    return alone();
   }
 
   /**

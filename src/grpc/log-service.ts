@@ -113,7 +113,7 @@ export class LogService {
       ),
       ProduceStream: (call) => this.#produceStream(call, records),
       ProduceBatches: (call) => this.#produceStream(call, batches),
-      ProduceGroups: (call) => this.#produceGroups(call, records),
+      ProduceGroups: (call) => this.#produceGroups(call),
       Consume: unaryCounted(statusOf, (request, call) => {
         this.#checkOpen();
         const signal = lazySignalOf(call);
@@ -169,9 +169,9 @@ export class LogService {
     if (this.#stopped !== undefined) stream.stop(this.#stopped);
   }
 
-  #produceGroups(call: ServerDuplexStream<Buffer, Buffer>, appends: AppendMethod): void {
+  #produceGroups(call: ServerDuplexStream<Buffer, Buffer>): void {
     const stream = new ProduceGroups(call, {
-      appends,
+      topics: this.#tails.topics,
       inFlight: this.#inFlight,
       statusOf: this.#statusOf,
       subjectAt: this.#subjectAt,

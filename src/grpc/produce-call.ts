@@ -4,7 +4,7 @@ import { CallOrigin } from "./calls.ts";
 import type { StatusOf, SubjectAt } from "./calls.ts";
 import * as limits from "./limits.ts";
 import { openCallOf } from "./open-call.ts";
-import type { AppendCaller, AppendMethod, ReadStream } from "./produce.ts";
+import type { AppendCaller, ReadStream } from "./produce.ts";
 
 export type DuplexCall = ServerDuplexStream<Buffer, Buffer>;
 
@@ -39,7 +39,6 @@ export class InFlightBytes {
 }
 
 export interface ProduceCallOptions {
-  readonly appends: AppendMethod;
   readonly inFlight: InFlightBytes;
   readonly statusOf: StatusOf;
   readonly subjectAt: SubjectAt;

@@ -1,12 +1,15 @@
 import { decodeProduceGroup, encodeProduceGroupResult } from "../api/index.ts";
-import type { ProduceResult } from "../api/index.ts";
-import type { ProglogError } from "../base/index.ts";
-import { failureOf } from "../service/index.ts";
+import type { Group, ProduceResult } from "../api/index.ts";
+import { ProglogError } from "../base/index.ts";
+import { appendRecords, failureOf } from "../service/index.ts";
+import type { Topics } from "../service/index.ts";
 import { openCallOf } from "./open-call.ts";
 import { ProduceCall } from "./produce-call.ts";
 import type { DuplexCall, ProduceCallOptions } from "./produce-call.ts";
+import { recordAppendOf } from "./produce.ts";
 
 export interface ProduceGroupsOptions extends ProduceCallOptions {
+  readonly topics: Topics;
   readonly onClose: (stream: ProduceGroups) => void;
 }
 
@@ -54,28 +57,19 @@ export class ProduceGroups {
     const { id, parts } = group;
     openCallOf(this.#grpcCall)?.access?.beginRequest();
     this.#call.count(message.length);
-    const results: ProduceResult[] = [];
-    let unsettled = parts.length;
-    const settle = (at: number, result: ProduceResult): void => {
-      results[at] = result;
-      unsettled -= 1;
-      if (unsettled === 0) this.#answer(message.length, { id, parts: results });
-    };
-    for (const [at, request] of parts.entries()) {
-      const { appends, statusOf } = this.#options;
-      const fail = (caught: unknown): void => settle(at, statusOf(caught, this.#grpcCall));
-      try {
-        const proposed = appends.propose(request as Buffer, this.#call.caller);
-        proposed.then((answer) => settle(at, appends.encode(answer)), fail);
-      } catch (caught) {
-        fail(caught);
-      }
-    }
-    if (parts.length === 0) this.#answer(message.length, { id, parts: [] });
+    const { topics, statusOf } = this.#options;
+    const { access, origin } = this.#call.caller;
+    const appends = parts.map((request) => recordAppendOf(request, access, topics));
+    void appendRecords(topics, appends, origin).then((outcomes) => {
+      const results = outcomes.map((outcome) =>
+        outcome instanceof ProglogError ? statusOf(outcome, this.#grpcCall) : outcome,
+      );
+      this.#answer(message.length, { id, parts: results });
+    });
     this.#call.readOrHold();
   }
 
-  #answer(bytes: number, result: Parameters<typeof encodeProduceGroupResult>[0]): void {
+  #answer(bytes: number, result: Group<ProduceResult>): void {
     this.#call.release(bytes);
     if (this.#call.isClosed) return;
     this.#call.answer(bytes, encodeProduceGroupResult(result));

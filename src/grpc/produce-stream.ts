@@ -5,6 +5,7 @@ import type { DuplexCall, ProduceCallOptions } from "./produce-call.ts";
 import type { AppendMethod } from "./produce.ts";
 
 export interface ProduceStreamOptions extends ProduceCallOptions {
+  readonly appends: AppendMethod;
   readonly onClose: (stream: ProduceStream) => void;
 }
 

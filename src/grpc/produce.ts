@@ -7,7 +7,7 @@ import {
 import { BATCH_CODEC, batchCodec, claimedInflatedBytes, ProglogError } from "../base/index.ts";
 import type { AppendAnswer, AppendOptions, AppendStream } from "../base/index.ts";
 import { appendRecord, refusalOf, targetOf } from "../service/index.ts";
-import type { Access, Topics } from "../service/index.ts";
+import type { Access, RecordAppend, Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
 /** A stream of appends, with the state of its reader. */
@@ -35,16 +35,28 @@ export interface AppendMethod {
 export function recordAppends(topics: Topics): AppendMethod {
   return {
     propose: (request, { stream, span, origin, access }) => {
-      // Without a copy of all fields, which takes as long as the rest of this file.
-      const { decoded, to } = refusing(() => {
-        const decoded = decodeProduceRequest(request);
-        return { decoded, to: targetOf(decoded, access, topics) };
-      });
-      const { record, expectedOffset, stamp } = decoded;
+      const append = recordAppendOf(request, access, topics);
+      if (append instanceof ProglogError) throw append;
+      const { record, to, expectedOffset, stamp } = append;
       return appendRecord(topics, record, { to, expectedOffset, stamp, stream, span, origin });
     },
     encode: encodeProduceResponse,
   };
+}
+
+/** The append that a ProduceRequest asks for, or the reason to refuse it. */
+export function recordAppendOf(
+  request: Uint8Array,
+  access: Access,
+  topics: Topics,
+): RecordAppend | ProglogError {
+  try {
+    const decoded = decodeProduceRequest(request);
+    const { record, expectedOffset, stamp } = decoded;
+    return { record, to: targetOf(decoded, access, topics), expectedOffset, stamp };
+  } catch (caught) {
+    return refusalOf(caught);
+  }
 }
 
 export function batchAppends(topics: Topics): AppendMethod {

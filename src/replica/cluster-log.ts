@@ -1,4 +1,5 @@
 import {
+  AssertionError,
   ProglogError,
   readBatchHeader,
   silentObserver,
@@ -11,6 +12,7 @@ import type {
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
+  AppendOutcome,
   Clock,
   Labels,
   Observer,
@@ -43,10 +45,10 @@ const FROM_DISK: Labels = { from: "disk" };
 export interface AppendGate {
   /**
    * Returns the reason to refuse an append. If undefined, the append is accepted and counted until
-   * `leave`.
+   * `leave`. `count`: the number of appends, by default one.
    */
-  enter(): ProglogError | undefined;
-  leave(): void;
+  enter(count?: number): ProglogError | undefined;
+  leave(count?: number): void;
 }
 
 export interface ClusterLogOptions {
@@ -112,12 +114,36 @@ export class ClusterLog {
   }
 
   append(record: RecordInput, options: AppendOptions = {}): Promise<AppendAnswer> {
-    const bytes = (record.value?.length ?? 0) + (record.key?.length ?? 0);
-    return this.#append(bytes, options, (traced) =>
-      this.#forwarder.isNeeded(traced)
-        ? this.#forwarder.append(record, traced)
-        : this.#replica.appends.append(record, traced),
-    );
+    return this.#append(bytesOf(record), options, (traced) => this.#attempt(record, traced));
+  }
+
+  /**
+   * Like `append` for each record. On the leader they are one proposal, so they must be valid and fit
+   * into one batch. A follower forwards them separately, which leaders of all versions understand.
+   */
+  async appendEach(
+    records: readonly RecordInput[],
+    options: Pick<AppendOptions, "to" | "origin">,
+  ): Promise<readonly AppendOutcome[]> {
+    const refusal = this.#enter(options, records.length);
+    if (refusal !== undefined) return records.map(() => refusal);
+    const startedAt = this.#clock.monotonic();
+    const forward = (record: RecordInput): Promise<AppendOutcome> =>
+      this.#withLeader(options, () => this.#attempt(record, options)).catch(errorOf);
+    let outcomes: readonly AppendOutcome[];
+    try {
+      outcomes = await this.#withLeader<readonly AppendOutcome[]>(options, () =>
+        this.#forwarder.isNeeded(options)
+          ? Promise.all(records.map(forward))
+          : this.#replica.appends.appendRecords(records, options),
+      );
+    } catch (caught) {
+      const error = errorOf(caught);
+      outcomes = records.map(() => error);
+    }
+    this.#gate.leave(records.length);
+    this.#countEach(records, outcomes, secondsSince(this.#clock, startedAt));
+    return outcomes;
   }
 
   appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
@@ -216,18 +242,29 @@ export class ClusterLog {
     return created.finally(() => this.#gate.leave());
   }
 
+  #attempt(record: RecordInput, options: AppendOptions): Promise<AppendAnswer> {
+    return this.#forwarder.isNeeded(options)
+      ? this.#forwarder.append(record, options)
+      : this.#replica.appends.append(record, options);
+  }
+
+  /** Lets appends pass the gate, or returns the reason to refuse them. */
+  #enter(options: AppendOptions, count: number): ProglogError | undefined {
+    // A leader of an older version could not read the forwarded append.
+    const tooEarly = leaderTarget(options.to) && this.#replica.topicsRefusal;
+    const refusal = tooEarly ?? this.#gate.enter(count);
+    if (refusal === undefined) return undefined;
+    this.#countFailure(refusal, count);
+    return refuseEarly(refusal, options);
+  }
+
   #append(
     bytes: number,
     options: AppendOptions,
     attempt: (options: AppendOptions) => Promise<AppendAnswer>,
   ): Promise<AppendAnswer> {
-    // A leader of an older version could not read the forwarded append.
-    const tooEarly = leaderTarget(options.to) && this.#replica.topicsRefusal;
-    const refusal = tooEarly ?? this.#gate.enter();
-    if (refusal !== undefined) {
-      this.#countFailure(refusal);
-      return Promise.reject(refuseEarly(refusal, options));
-    }
+    const refusal = this.#enter(options, 1);
+    if (refusal !== undefined) return Promise.reject(refusal);
     const startedAt = this.#clock.monotonic();
     const span = options.span && this.#trace(options.span);
     const traced = span === undefined ? options : { ...options, span };
@@ -254,8 +291,27 @@ export class ClusterLog {
     this.#observer.count("appended_bytes_total", bytes);
   }
 
-  #countFailure({ code }: ProglogError): void {
-    this.#observer.count("append_failures_total", 1, { code });
+  #countEach(
+    records: readonly RecordInput[],
+    outcomes: readonly AppendOutcome[],
+    seconds: number,
+  ): void {
+    let count = 0;
+    let bytes = 0;
+    outcomes.forEach((outcome, at) => {
+      if (outcome instanceof ProglogError) {
+        this.#countFailure(outcome);
+        return;
+      }
+      this.#observer.measure("append_duration_seconds", seconds);
+      count += 1;
+      bytes += bytesOf(records[at] as RecordInput);
+    });
+    this.#countAppended(count, bytes);
+  }
+
+  #countFailure({ code }: ProglogError, count = 1): void {
+    this.#observer.count("append_failures_total", count, { code });
   }
 
   /** Retries during an election, if the attempt certainly appended nothing. */
@@ -326,6 +382,15 @@ export class ReplicaPartition {
   onCommit(listener: () => void): () => void {
     return this.#records.onCommit(listener);
   }
+}
+
+function bytesOf({ key, value }: RecordInput): number {
+  return (value?.length ?? 0) + (key?.length ?? 0);
+}
+
+function errorOf(caught: unknown): ProglogError {
+  if (caught instanceof AssertionError) throw caught;
+  return ProglogError.from(caught);
 }
 
 function secondsSince(clock: Clock, startedAt: number): number {

@@ -25,7 +25,7 @@ export {
   permissionOfMethod,
   permissionOfRoute,
 } from "./access/permissions.ts";
-export { appendRecord } from "./append-record.ts";
+export { appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
 export type { ClusterControl } from "./cluster-control.ts";
 export {
   awaitFreshness,

@@ -86,3 +86,6 @@ export const kafkaSearchStepBytes: number = 256 * KiB;
 
 /** How far the clock of a producer may be ahead, for searches by time. */
 export const kafkaClockAheadMs = 10_000;
+
+/** Single records that share a proposal. The log does not split them, so this bounds their batch. */
+export const recordRunBytesMax: number = 16 * KiB;

@@ -4,6 +4,7 @@ import type {
   AppendedBatch,
   AppendOptions,
   AppendOrigin,
+  AppendOutcome,
   ProducerIdentity,
   ReclaimStatus,
   RecordInput,
@@ -34,6 +35,15 @@ export interface Topics {
    * rejected before anything was written.
    */
   append(record: RecordInput, options: AppendOptions): Promise<AppendAnswer>;
+
+  /**
+   * Like `append` for each record, in their order, at little more than the cost of one. The records
+   * must be valid and fit into one batch. Resolves when all of them have an outcome.
+   */
+  appendEach(
+    records: readonly RecordInput[],
+    options: Pick<AppendOptions, "to" | "origin">,
+  ): Promise<readonly AppendOutcome[]>;
 
   /**
    * Appends one RecordBatch (magic 2) and validates it. The log takes ownership of the array and

@@ -13,6 +13,7 @@ import {
 import type {
   AppendAnswer,
   AppendOptions,
+  AppendOutcome,
   ProducerIdentity,
   RecordInput,
   ServersInfo,
@@ -126,6 +127,11 @@ export class MemoryCommitLog implements Topics {
       this.#packed.push({ resolve, timestampMs });
       this.#schedule();
     });
+  }
+
+  appendEach(records: readonly RecordInput[], options: AppendOptions): Promise<AppendOutcome[]> {
+    const failed = (caught: unknown): ProglogError => ProglogError.from(caught);
+    return Promise.all(records.map((record) => this.append(record, options).catch(failed)));
   }
 
   appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {

@@ -55,13 +55,13 @@ export class AppendDrain implements AppendGate {
     return this.#inFlight;
   }
 
-  enter(): ProglogError | undefined {
-    if (this.#refusal === undefined) this.#inFlight += 1;
+  enter(count = 1): ProglogError | undefined {
+    if (this.#refusal === undefined) this.#inFlight += count;
     return this.#refusal;
   }
 
-  leave(): void {
-    this.#inFlight -= 1;
+  leave(count = 1): void {
+    this.#inFlight -= count;
     if (this.#inFlight > 0) return;
     const onIdle = this.#onIdle;
     this.#onIdle = () => undefined;

@@ -93,6 +93,9 @@ export interface AppendAnswer {
   readonly topicEpoch?: number | undefined;
 }
 
+/** The result of one of several appends that succeed or fail separately. */
+export type AppendOutcome = AppendAnswer | ProglogError;
+
 /** A batch of an append to several topics. */
 export interface AppendedBatch {
   /** The offset of its first record. */

@@ -16,9 +16,10 @@ import {
   type RecordInput,
 } from "../../base/index.ts";
 import { checkOffset, checkTarget, inBytes, invalid } from "../arguments.ts";
-import { type Calls, isNotAppended } from "../calls.ts";
+import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import { notSent } from "../not-sent.ts";
+import { isNotAppended } from "../retry.ts";
 import { warnOfUnknown } from "../warnings.ts";
 
 /** Records for one topic, in an append to several. */

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { describe, test } from "node:test";
+import { describe, mock, test } from "node:test";
 import { context, createContextKey, ROOT_CONTEXT } from "@opentelemetry/api";
 import type { ContextManager } from "@opentelemetry/api";
 import { LogServer } from "../../../test/support/log-server.ts";
@@ -10,6 +10,7 @@ import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
 import { decodeBatch, ProglogError, silentObserver } from "../../base/index.ts";
 import type { CallObserver } from "../../base/index.ts";
 import { type Client, connect, type ConnectOptions } from "../index.ts";
+import * as limits from "../limits.ts";
 
 const RETRY = { attemptsMax: 3, delayMsMin: 1, delayMsMax: 5 };
 
@@ -132,6 +133,41 @@ describe("calls of produce that are made together", () => {
     for (const call of late) {
       await assert.rejects(call, { code: "DEADLINE_EXCEEDED", notAppended: false });
     }
+  });
+
+  test("keep their own deadlines on a shared stream", async () => {
+    const log = new MemoryCommitLog({ autoCommit: false });
+    await using started = await start(log, { timeoutMs: 60_000 });
+    const { client } = started;
+    const first = several(client, 2);
+    await new Promise<void>((resolve) => (log.onPropose = resolve));
+    // The second one began almost a time limit ago, like a call that is repeated.
+    const patient = client.produce({ value: "x" });
+    const beganAtMs = performance.now() - 59_800;
+    const now = mock.method(performance, "now", () => beganAtMs);
+    const hasty = client.produce({ value: "x" });
+    now.mock.restore();
+    await assert.rejects(hasty, { code: "DEADLINE_EXCEEDED" });
+    log.onPropose = undefined;
+    let isAnswered = false;
+    const answered = Promise.all([...first, patient]).finally(() => (isAnswered = true));
+    await until(() => {
+      log.commit();
+      return isAnswered;
+    });
+    assert.deepEqual(
+      (await answered).map(({ offset }) => offset),
+      [0, 1, 2],
+    );
+  });
+
+  test("wait for a slot beyond the limit of calls, in their order", async () => {
+    await using started = await start(new MemoryCommitLog());
+    const answers = await Promise.all(several(started.client, limits.clientCallsMax + 10));
+    assert.deepEqual(
+      answers.map(({ offset }) => offset),
+      [...answers.keys()],
+    );
   });
 
   test("are unary calls if they have an expected offset or are traced", async () => {

@@ -11,8 +11,9 @@ import {
   unknownOptions,
 } from "../../base/index.ts";
 import { checkTarget, invalid } from "../arguments.ts";
-import { type Calls, isNotAppended } from "../calls.ts";
+import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
+import { isNotAppended } from "../retry.ts";
 import { warnOnce } from "../warnings.ts";
 import { listTopic } from "./partition-counts.ts";
 

@@ -44,7 +44,7 @@ import { Comparisons } from "./comparisons.ts";
 import { Decider } from "./decider.ts";
 import { OrderedAppends } from "./ordered-appends.ts";
 import { Proposal, proposalBytes, ProposalQueue } from "./proposals.ts";
-import type { BatchesContent, Content, ProducerContent } from "./proposals.ts";
+import type { BatchesContent, Content, ProducerContent, RecordsContent } from "./proposals.ts";
 import { Refusals } from "./refusals.ts";
 import { TopicCreators } from "./topic-creators.ts";
 import { AppendTraces } from "./traces.ts";
@@ -63,8 +63,6 @@ export interface AppendsDeps {
   /** Name and address of the leader, for clients that contacted another server. */
   readonly leader: () => { readonly name: string; readonly rpcAddress: string } | undefined;
 }
-
-type NewProposal = ConstructorParameters<typeof Proposal>;
 
 /**
  * The appends of a replica: validates them, has them decided in order of arrival (`Decider`), and
@@ -165,6 +163,27 @@ export class Appends {
   }
 
   /**
+   * Appends single records that fit into one batch, as one proposal: all or none. Each gets the answer
+   * that `append` would give. Rejects like `append`.
+   */
+  async appendRecords(
+    records: readonly RecordInput[],
+    options: Pick<AppendOptions, "to" | "origin">,
+  ): Promise<readonly AppendAnswer[]> {
+    assert(records.length > 0, "a proposal has records");
+    try {
+      for (const record of records) checkRecord(record);
+      checkConditions(options);
+    } catch (error) {
+      return this.#refuseOnArrival(error, options);
+    }
+    const content: RecordsContent = { kind: "records", records, answers: undefined };
+    await this.#inOrder(content, options);
+    assert(content.answers !== undefined, "appended records have answers");
+    return content.answers;
+  }
+
+  /**
    * Appends one RecordBatch (magic 2). It is validated here and can also fail with `CORRUPT_BATCH`,
    * `BATCH_TOO_LARGE` and `UNSUPPORTED_COMPRESSION`. Topics accept all codecs, but only the header
    * and the checksum of batches with snappy, lz4 or zstd are validated. The log takes ownership of
@@ -257,11 +276,19 @@ export class Appends {
     });
   }
 
-  #newProposal(...[content, bytes, options, resolve, reject]: NewProposal): Proposal {
+  #newProposal(
+    content: Content,
+    bytes: number,
+    options: AppendOptions,
+    resolve: (answer: AppendAnswer) => void,
+    reject: (error: ProglogError) => void,
+  ): Proposal {
     const { span } = options;
     if (span === undefined) return new Proposal(content, bytes, options, resolve, reject);
     const proposal = new Proposal(
-      ...([content, bytes, options] as const),
+      content,
+      bytes,
+      options,
       (answer) => {
         this.#traces.ended(proposal);
         resolve(answer);

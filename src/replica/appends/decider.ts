@@ -8,7 +8,7 @@ import {
   stampBatch,
   TOPICS_LEVEL,
 } from "../../base/index.ts";
-import type { AppendAnswer, AppendedBatch } from "../../base/index.ts";
+import type { AppendAnswer, AppendedBatch, RecordInput } from "../../base/index.ts";
 import {
   encodeLogStart,
   encodeParts,
@@ -160,9 +160,9 @@ export class Decider {
         count += 1;
         this.#refuse(head, round, partition, this.#tailIndex);
       } else if (head.isPackable && round.admission === undefined) {
-        const waiting = this.#queue.length;
-        bytes += this.#appendPacked(round, limits.writeBytesMax - bytes, partition);
-        count += waiting - this.#queue.length;
+        const packed = this.#appendPacked(round, limits.writeBytesMax - bytes, partition);
+        bytes += packed.bytes;
+        count += packed.count;
       } else {
         count += 1;
         if (this.#dependsOnEntries(head, partition) && !this.#handOver(round)) return;
@@ -276,13 +276,13 @@ export class Decider {
 
   /**
    * Packs single records for one partition from the front of the queue into one batch. Returns their
-   * size.
+   * size and number.
    */
   #appendPacked(
     round: DecisionRound,
     roundBytesMax: number,
     partition: Partition | undefined,
-  ): number {
+  ): Pick<Proposal, "bytes" | "count"> {
     const to = this.#queue.peek()?.to;
     const isOpen = partition !== undefined && this.#parts.fits(0, undefined);
     if (!isOpen) this.#closeParts(round);
@@ -290,21 +290,47 @@ export class Decider {
       partition === undefined ? this.#nextOffset : this.#parts.nextOffset(partition);
     const bytesMax = partition === undefined ? roundBytesMax : limits.topicEntryBytes;
     let bytes = 0;
-    for (let count = 0; count < limits.roundProposalsMax; count++) {
+    let count = 0;
+    while (count < limits.roundProposalsMax) {
       const head = this.#queue.peek();
-      if (!head?.isPackable || head.content.kind !== "record" || !isSameTarget(head.to, to)) break;
+      if (!head?.isPackable || !isSameTarget(head.to, to)) break;
       if (count > 0 && bytes + head.bytes > bytesMax) break;
       if (this.#queue.isHeldUp(head)) break;
-      if (!this.#builder.addChecked(head.content.record, round.appendedAt)) break;
+      if (!this.#pack(head, round, baseOffset + count, partition)) break;
       this.#queue.shift();
+      this.#willAppend(head, round, baseOffset + count, head.count, partition);
       bytes += head.bytes;
-      this.#willAppend(head, round, baseOffset + count, 1, partition);
+      count += head.count;
     }
-    const recordCount = this.#builder.count;
     const payload = this.#builder.finish({ baseOffset, leaderEpoch: round.term });
-    if (partition === undefined) this.#append(ENTRY_TYPE.records, round, recordCount, payload);
+    if (partition === undefined) this.#append(ENTRY_TYPE.records, round, count, payload);
     else this.#parts.add(partition, timed(payload, partition, round));
-    return bytes;
+    return { bytes, count };
+  }
+
+  /** Adds the records of a proposal to the open batch, all or none. Returns false if it is full. */
+  #pack(
+    { content, bytes }: Proposal,
+    { term, appendedAt }: DecisionRound,
+    baseOffset: number,
+    partition: Partition | undefined,
+  ): boolean {
+    const builder = this.#builder;
+    if (content.kind === "record") return builder.addChecked(content.record, appendedAt);
+    assert(content.kind === "records", "only single records are packed");
+    if (builder.count > 0 && builder.size + bytes > limits.batchBytesMax) return false;
+    content.answers = content.records.map((record, at) => {
+      const added = builder.addChecked(record, appendedAt);
+      assert(added, "the records of a proposal fit into one batch");
+      const timestampMs = timeOf(record, appendedAt, partition);
+      return answerOf(
+        { baseOffset: baseOffset + at, recordCount: 1, term },
+        timestampMs,
+        false,
+        partition,
+      );
+    });
+    return true;
   }
 
   /** Returns undefined while the records are compared with those of the earlier batch. */
@@ -385,7 +411,6 @@ export class Decider {
     const { content, stamp } = proposal;
     assert(content.kind === "record" || content.kind === "batch", "topics contain records");
     const baseOffset = this.#parts.nextOffset(partition);
-    const place = { baseOffset, leaderEpoch: round.term };
     let batch: Uint8Array;
     if (content.kind === "batch") {
       ({ batch } = content);
@@ -393,7 +418,7 @@ export class Decider {
     } else {
       const added = this.#builder.addChecked(content.record, round.appendedAt);
       assert(added, "any valid record fits into an empty batch");
-      batch = this.#builder.finish({ stamp, ...place });
+      batch = this.#builder.finish({ stamp, baseOffset, leaderEpoch: round.term });
     }
     if (!this.#parts.fits(batch.length, stamp?.id)) this.#closeParts(round);
     const recordCount = content.kind === "batch" ? content.recordCount : 1;
@@ -459,8 +484,8 @@ export class Decider {
   /** Answers a proposal without records when the entry at `index` is committed. */
   #answerAfter(proposal: Proposal, round: DecisionRound, index: number): void {
     const { term, appendedAt: timestampMs } = round;
-    const answer = { baseOffset: this.#nextOffset, recordCount: 0, term, timestampMs };
-    proposal.answer = { ...answer, duplicate: false };
+    const baseOffset = this.#nextOffset;
+    proposal.answer = { baseOffset, recordCount: 0, term, timestampMs, duplicate: false };
     proposal.waitIndex = index;
     this.#answerOrWait(proposal, round);
   }
@@ -468,6 +493,7 @@ export class Decider {
   #appendAlone(proposal: Proposal, round: DecisionRound): void {
     this.#closeParts(round);
     const { content, stamp } = proposal;
+    assert(content.kind !== "records", "records without conditions are packed or refused");
     const baseOffset = this.#nextOffset;
     switch (content.kind) {
       case "batches":
@@ -532,9 +558,8 @@ export class Decider {
     partition?: Partition,
   ): void {
     const { term, appendedAt } = round;
-    const timestampMs = timeOf(proposal, appendedAt, partition);
-    const answer = { baseOffset, recordCount, term, timestampMs, duplicate: false };
-    proposal.answer = ofTopic(answer, partition);
+    const timestampMs = timeOf(recordOf(proposal), appendedAt, partition);
+    proposal.answer = answerOf({ baseOffset, recordCount, term }, timestampMs, false, partition);
     proposal.waitIndex = this.#lastIndex + 1;
     this.#answers.add(proposal);
   }
@@ -558,10 +583,8 @@ export class Decider {
     batch: ProducerBatch,
     partition: Partition | undefined,
   ): void {
-    const { baseOffset, recordCount, term, appendedAt } = batch;
-    const timestampMs = timeOf(proposal, appendedAt, partition);
-    const answer = { baseOffset, recordCount, term, timestampMs, duplicate: true };
-    proposal.answer = ofTopic(answer, partition);
+    const timestampMs = timeOf(recordOf(proposal), batch.appendedAt, partition);
+    proposal.answer = answerOf(batch, timestampMs, true, partition);
     proposal.waitIndex = batch.index;
     this.#answerOrWait(proposal, round);
   }
@@ -578,8 +601,15 @@ export class Decider {
   }
 }
 
-function ofTopic(answer: AppendAnswer, partition: Partition | undefined): AppendAnswer {
-  return partition === undefined ? answer : { ...answer, topicEpoch: partition.topicId };
+function answerOf(
+  { baseOffset, recordCount, term }: Pick<AppendAnswer, "baseOffset" | "recordCount" | "term">,
+  timestampMs: number,
+  duplicate: boolean,
+  partition: Partition | undefined,
+): AppendAnswer {
+  return partition === undefined
+    ? { baseOffset, recordCount, term, timestampMs, duplicate }
+    : { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch: partition.topicId };
 }
 
 /** The batch, changed in place if its topic wants the time of the append. */
@@ -589,7 +619,15 @@ function timed(batch: Uint8Array, { topic }: Partition, { appendedAt }: Decision
 }
 
 /** The timestamp of a single record in the log. The records of a batch have their own. */
-function timeOf({ content }: Proposal, appendedAt: number, partition?: Partition): number {
+function timeOf(
+  record: RecordInput | undefined,
+  appendedAt: number,
+  partition?: Partition,
+): number {
   if (partition !== undefined && hasAppendTimes(partition.topic.settings)) return appendedAt;
-  return content.kind === "record" ? content.record.timestampMs || appendedAt : appendedAt;
+  return record?.timestampMs || appendedAt;
+}
+
+function recordOf({ content }: Proposal): RecordInput | undefined {
+  return content.kind === "record" ? content.record : undefined;
 }

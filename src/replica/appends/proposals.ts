@@ -17,6 +17,7 @@ import { leaderTarget } from "./checks.ts";
 /** The content of a proposal. */
 export type Content =
   | RecordContent
+  | RecordsContent
   | BatchContent
   | BatchesContent
   | ProducerContent
@@ -28,6 +29,14 @@ export type Content =
 export interface RecordContent {
   readonly kind: "record";
   readonly record: RecordInput;
+}
+
+/** Single records for one partition, without stamps and expected offsets. They fit into one batch. */
+export interface RecordsContent {
+  readonly kind: "records";
+  readonly records: readonly RecordInput[];
+  /** In the same order, set when the proposal is decided. */
+  answers: readonly AppendAnswer[] | undefined;
 }
 
 /** A validated batch from a client. */
@@ -93,6 +102,8 @@ export class Proposal {
   readonly subject: string | undefined;
   /** The size as used by all limits. */
   readonly bytes: number;
+  /** The number of appends that it stands for in all limits. */
+  readonly count: number;
   /** Removed after the caller was answered because of an abort. */
   signal: AbortSignal | undefined;
 
@@ -124,14 +135,15 @@ export class Proposal {
     this.subject = options.origin?.subject;
     this.signal = options.signal;
     this.bytes = bytes;
+    this.count = content.kind === "records" ? content.records.length : 1;
     this.#resolve = resolve;
     this.#reject = reject;
   }
 
-  /** Whether the record may share a batch with others: it has no stamp and no expected offset. */
+  /** Whether its records may share a batch with others: there is no stamp and no expected offset. */
   get isPackable(): boolean {
     return (
-      this.content.kind === "record" &&
+      (this.content.kind === "record" || this.content.kind === "records") &&
       this.stamp === undefined &&
       this.expectedOffset === undefined &&
       this.stream?.failed === undefined
@@ -176,6 +188,8 @@ export function proposalBytes(content: Content): number {
   switch (content.kind) {
     case "record":
       return PROPOSAL_BYTES + recordSize(content.record);
+    case "records":
+      return content.records.reduce((sum, record) => sum + PROPOSAL_BYTES + recordSize(record), 0);
     case "batch":
       return PROPOSAL_BYTES + content.batch.length;
     case "producer":
@@ -208,7 +222,7 @@ export class ProposalQueue {
     return this.#waiting.length;
   }
 
-  /** The number of proposals without an answer, in the queue or not. */
+  /** The number of appends without an answer, in the queue or not. */
   get unanswered(): number {
     return this.#unanswered;
   }
@@ -222,7 +236,7 @@ export class ProposalQueue {
 
   push(proposal: Proposal): void {
     this.#waiting.push(proposal);
-    this.#unanswered += 1;
+    this.#unanswered += proposal.count;
     this.#unansweredBytes += proposal.bytes;
   }
 
@@ -265,7 +279,7 @@ export class ProposalQueue {
   }
 
   answered(proposal: Proposal): void {
-    this.#unanswered -= 1;
+    this.#unanswered -= proposal.count;
     this.#unansweredBytes -= proposal.bytes;
   }
 
