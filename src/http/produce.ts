@@ -191,7 +191,7 @@ async function appendByKey(
   signal.throwIfAborted();
   exchange.throwIfRevoked();
   const batches = [...builders].map(([partition, builder]) => ({
-    to: { ...to, partition },
+    to: { topic: to.topic, partition, create: to.create },
     batch: builder.finish(),
   }));
   exchange.proposed = true;
@@ -217,15 +217,21 @@ function noRoomInBatch(): ProglogError {
 /** Reads one record or `{"records":[…]}`, with the conditions in the same object. */
 function readJson(object: JsonObject): ProduceRequest {
   const records = fieldOf(object, "records");
-  const conditions = readConditions(object);
+  const { expectedOffset, stamp } = readConditions(object);
   if (records === undefined) {
     refuseUnknownFields(object, SINGLE, "the record");
-    return { ...conditions, count: 1, recordAt: () => readRecordFields(object, "the record") };
+    return {
+      expectedOffset,
+      stamp,
+      count: 1,
+      recordAt: () => readRecordFields(object, "the record"),
+    };
   }
   refuseUnknownFields(object, SEVERAL, "the body");
   if (!(records instanceof JsonList)) throw invalid('"records" must be a list');
   return {
-    ...conditions,
+    expectedOffset,
+    stamp,
     count: records.length,
     recordAt: (index) => readRecord(records.at(index), `records[${index}]`),
   };
