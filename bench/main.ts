@@ -27,7 +27,7 @@ async function bench(options: BenchOptions, signal: AbortSignal): Promise<number
   try {
     const environment = describeEnvironment(data, modeOf(options));
     console.log(environmentLine(environment));
-    compile(root, build);
+    await compile(root, build);
     console.log(tableHead());
     const rows: RowResult[] = [];
     for (const name of options.rows) {

@@ -39,6 +39,7 @@ export type RowName =
   | "cluster-length"
   | "cluster-catch-up"
   | "cluster-tails"
+  | "start"
   | "deployed";
 
 /** In the order of the table. */
@@ -191,6 +192,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
   "cluster-tails": {
     title: "the leader's event loop while 10,000 streams follow the log there",
     load: () => import("./cluster/cluster-tails.ts"),
+    minutesMax: 3,
+  },
+  start: {
+    title: "the start of a server and imports, against release 0.2.0; the size of the package",
+    load: () => import("./server/start.ts"),
     minutesMax: 3,
   },
   deployed: {

@@ -1,37 +1,53 @@
-import { cpSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
-import { dirname, join } from "node:path";
-import ts from "typescript";
+import { execFileSync } from "node:child_process";
+import { cpSync, readdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { execPath } from "node:process";
+import { build, type Plugin } from "esbuild";
 
-const OPTIONS: ts.CompilerOptions = {
-  target: ts.ScriptTarget.ES2023,
-  module: ts.ModuleKind.ESNext,
-  verbatimModuleSyntax: true,
-  rewriteRelativeImportExtensions: true,
-  inlineSourceMap: true,
+/** Sources that the rows import, and the entry points of the package that take their place. */
+const SHIPPED: Readonly<Record<string, string>> = {
+  "agent/index.js": "agent",
+  "client/index.js": "client",
+  "embedded/open-log.js": "log",
+  "testing/index.js": "testing",
+};
+
+const FILE_BY_FILE: Plugin = {
+  name: "file by file",
+  setup: (plugin) => {
+    plugin.onResolve({ filter: /./ }, ({ path, kind }) =>
+      kind === "entry-point" ? undefined : { path: path.replace(/\.ts$/, ".js"), external: true },
+    );
+  },
 };
 
 /**
- * Compiles `src` and `bench` into `into`, file by file and without type checks. So the measured
- * code is that of the release: the development loader wraps every function, which costs a third of
- * the speed on hot paths and tens of megabytes.
+ * Builds the package into `into/dist`, and compiles `bench` with the sources that it imports beside
+ * it. So the measured servers and clients are those that ship: the development loader wraps every
+ * function, which costs a third of the speed on hot paths and tens of megabytes.
  */
-export function compile(root: string, into: string): void {
-  for (const folder of ["src", "bench"]) {
-    for (const name of readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })) {
-      // Kafka's client runs from its source.
-      if (name.endsWith(".java")) cpSync(join(root, folder, name), join(into, folder, name));
-      if (!name.endsWith(".ts") || /\.(test|system)\.ts$/.test(name)) continue;
-      const source = readFileSync(join(root, folder, name), "utf8");
-      const { outputText } = ts.transpileModule(source, {
-        compilerOptions: OPTIONS,
-        fileName: join(root, folder, name),
-      });
-      const target = join(into, folder, name.replace(/\.ts$/, ".js"));
-      mkdirSync(dirname(target), { recursive: true });
-      writeFileSync(target, outputText);
-    }
-  }
-  for (const name of ["package.json", "proto"]) {
+export async function compile(root: string, into: string): Promise<void> {
+  const files = ["src", "bench"].flatMap((folder) =>
+    readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
+      .filter((name) => !name.startsWith(".data-"))
+      .map((name) => join(folder, name)),
+  );
+  // Kafka's client runs from its source.
+  for (const name of ["package.json", "proto", ...files.filter((each) => each.endsWith(".java"))]) {
     cpSync(join(root, name), join(into, name), { recursive: true });
+  }
+  await build({
+    absWorkingDir: root,
+    entryPoints: files.filter((name) => name.endsWith(".ts") && !/\.(test|system)\.ts$/.test(name)),
+    outdir: into,
+    bundle: true,
+    format: "esm",
+    platform: "node",
+    target: "node20.19",
+    plugins: [FILE_BY_FILE],
+  });
+  execFileSync(execPath, [join(root, "scripts", "bundle.mjs"), join(into, "dist")]);
+  for (const [file, entry] of Object.entries(SHIPPED)) {
+    writeFileSync(join(into, "src", file), `export * from "../../dist/${entry}/index.js";\n`);
   }
 }

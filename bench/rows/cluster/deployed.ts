@@ -1,15 +1,14 @@
-import { spawn, spawnSync } from "node:child_process";
+import { spawnSync } from "node:child_process";
 import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { execPath, platform } from "node:process";
+import { platform } from "node:process";
 import { setTimeout as sleep } from "node:timers/promises";
+import { startAgentProgram } from "../../support/agent-program.ts";
 import { skipped, told } from "../../support/result.ts";
 import type { RowResult } from "../../support/result.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { median } from "../../support/statistics.ts";
 
-/** The program as compiled for this run. */
-const MAIN = join(import.meta.dirname, "..", "..", "..", "src", "cli", "main.js");
 const IMAGE = "proglog:local";
 /** The time until the heap has shrunk after the start. */
 const SETTLE_MS = 3_000;
@@ -47,27 +46,9 @@ async function run(context: RowContext): Promise<RowResult[]> {
 }
 
 async function start(dataDir: string): Promise<Started> {
-  const flags = ["--data-dir", dataDir, "--rpc-port", "0", "--bind-addr", "127.0.0.1:0"];
-  const begun = performance.now();
-  const child = spawn(execPath, [MAIN, "agent", ...flags], { stdio: ["ignore", "ignore", "pipe"] });
-  const ended = new Promise((resolve) => child.once("close", resolve));
-  try {
-    await new Promise<void>((resolve, reject) => {
-      let said = "";
-      child.once("error", reject);
-      child.once("exit", () => reject(new Error(`it ended before it was ready: ${said}`)));
-      child.stderr.setEncoding("utf8").on("data", (text: string) => {
-        said += text;
-        if (/ ready: /.test(said)) resolve();
-      });
-    });
-    const readyMs = performance.now() - begun;
-    await sleep(SETTLE_MS);
-    return { readyMs, residentMB: await residentMB(child.pid ?? 0) };
-  } finally {
-    child.kill("SIGTERM");
-    await ended;
-  }
+  await using agent = await startAgentProgram(dataDir);
+  await sleep(SETTLE_MS);
+  return { readyMs: agent.readyMs, residentMB: await residentMB(agent.pid) };
 }
 
 /** 0 if there is no /proc. */

@@ -5,6 +5,7 @@ import { KAFKA_SETTINGS, KafkaDriver, KafkaSetup } from "../../peers/kafka.ts";
 import { freePort, launch, PeerAbsent } from "../../peers/programs.ts";
 import type { Launched } from "../../peers/programs.ts";
 import { Child } from "../../processes/child.ts";
+import { mainOf } from "../../support/agent-program.ts";
 import { residentMB } from "../../support/processes.ts";
 import { rated, ratedAgainst, skipped } from "../../support/result.ts";
 import type { Goal, RowResult } from "../../support/result.ts";
@@ -12,8 +13,6 @@ import { pairsOf } from "../../support/row.ts";
 import type { Row, RowContext } from "../../support/row.ts";
 import { inPairs, median } from "../../support/statistics.ts";
 
-/** The program as compiled for this run. */
-const MAIN = join(import.meta.dirname, "..", "..", "..", "src", "cli", "main.js");
 /** The time until the heap has shrunk after the start. */
 const SETTLE_MS = 3_000;
 
@@ -61,7 +60,7 @@ async function compare(context: RowContext): Promise<RowResult[]> {
       const port = await freePort();
       const folder = join(context.directory, `ours-${round}`);
       const started = await measure(`127.0.0.1:${port}`, () =>
-        launch(execPath, [MAIN, "agent", ...flags(folder, port)]),
+        launch(execPath, [mainOf(), "agent", ...flags(folder, port)]),
       );
       memory.ours.push(started.residentMB);
       return started.firstMs;
