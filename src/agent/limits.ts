@@ -43,3 +43,20 @@ export const appendDrainMsMax = 10_000;
 
 /** The least `retention-total-bytes`, in segments. Whole ones are deleted, so a quarter of the records can go at once. */
 export const retentionTotalSegmentsMin = 4;
+
+/** Calls of workers that a follower has at the leader, which accepts 64 calls of all kinds. */
+export const forwardedWorkCallsMax = 32;
+/** A longer request counts as several calls, and a longer answer is fetched in pieces. */
+export const forwardedWorkCallBytes: number = 128 * 1024;
+/** The size of such a piece, and the number under way. */
+export const forwardedWorkPieceBytes: number = 1024 * 1024;
+export const forwardedWorkPiecesMax = 2;
+/** Further calls that wait for their turn. */
+export const forwardedWorkWaitingMax = 40_000;
+/** Polls that wait on a follower. */
+export const heldPollsMax = 20_000;
+/** The interval at which one of them asks the leader for each group. Without a lag, only each fourth time. */
+export const pollRepeatMs = 250;
+export const idlePollTicks = 4;
+/** The time that the call of a worker waits for a new leader. */
+export const workLeaderWaitMs = 2_000;

@@ -12,17 +12,19 @@ import {
   decodeGetServersRequest,
   decodeListTopicsRequest,
   decodeProduceAllRequest,
+  decodeWorkRequest,
   encodeCreateProducerResponse,
   encodeGetOffsetsResponse,
   encodeGetServersResponse,
   encodeListTopicsResponse,
   encodeProduceAllResponse,
+  encodeWorkResponse,
 } from "../api/index.ts";
 import type { LogMethodName } from "../api/index.ts";
 import { ProglogError, readBatchHeader, topicEpochOf } from "../base/index.ts";
 import type { Observer, ServersInfo, TargetedBatch } from "../base/index.ts";
 import { BATCHES, consume, listTopics, offsetsSince, tailsOf, targetOf } from "../service/index.ts";
-import type { TailFormat, Tails } from "../service/index.ts";
+import type { TailFormat, Tails, WorkCalls } from "../service/index.ts";
 import {
   CallOrigin,
   counted,
@@ -69,6 +71,7 @@ export interface LogServiceOptions {
   readonly subjectAt: SubjectAt;
   /** The name of this server in the log's list of servers. */
   readonly name: string;
+  readonly work: WorkCalls;
   /** The servers, with the addresses that this client can reach. */
   readonly serversAt: (call: UnaryCall) => ServersInfo;
 }
@@ -79,6 +82,7 @@ export class LogService {
   readonly #statusOf: StatusOf;
   readonly #subjectAt: SubjectAt;
   readonly #name: string;
+  readonly #work: WorkCalls;
   readonly #serversAt: LogServiceOptions["serversAt"];
   readonly #inFlight = new InFlightBytes();
   readonly #produceStreams = new Set<ProduceStream | ProduceGroups>();
@@ -88,6 +92,7 @@ export class LogService {
     this.#tails = tails;
     this.#subjectAt = options.subjectAt;
     this.#name = options.name;
+    this.#work = options.work;
     this.#statusOf = statusWith(options.observer);
     this.#serversAt = options.serversAt;
   }
@@ -134,8 +139,15 @@ export class LogService {
       CreateProducer: unary(statusOf, (request, call) => this.#createProducer(request, call)),
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
-      Work: unary(statusOf, () => {
-        throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
+      Work: unaryCounted(statusOf, (request, call) => {
+        const open = openCallOf(call);
+        return this.#work.answer(decodeWorkRequest(request), {
+          access: open?.access,
+          signal: lazySignalOf(call),
+          holding: open,
+          room: open?.connection.answers,
+          encode: (response) => counted(call, encodeWorkResponse(response)),
+        });
       }),
     };
   }
@@ -146,6 +158,7 @@ export class LogService {
    */
   stop(error: ProglogError): void {
     this.#stopped = error;
+    this.#work.stop(error);
     for (const stream of this.#produceStreams) stream.stop(error);
   }
 

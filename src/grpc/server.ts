@@ -5,8 +5,15 @@ import { CLUSTER_METHODS, LOG_METHODS } from "../api/index.ts";
 import { ProglogError, silentObserver } from "../base/index.ts";
 import type { CallObserver, Observer } from "../base/index.ts";
 import type { StreamReceiver } from "../http/index.ts";
-import { serversFrom } from "../service/index.ts";
-import type { ClusterControl, Gate, Meter, ExternalPort, Tails } from "../service/index.ts";
+import { serversFrom, WorkCalls } from "../service/index.ts";
+import type {
+  ClusterControl,
+  Gate,
+  Meter,
+  ExternalPort,
+  Tails,
+  WorkControl,
+} from "../service/index.ts";
 import { authorizing } from "./authorization.ts";
 import { ClusterService } from "./cluster-service.ts";
 import { coalescing } from "./coalescing-call.ts";
@@ -29,6 +36,8 @@ export interface GrpcServerOptions {
   readonly name?: string | undefined;
   /** The operator's operations. Default: the service `cluster.v1.Cluster` is not offered. */
   readonly control?: ClusterControl | undefined;
+  /** Answers the calls of workers. Default: they get `UNKNOWN_METHOD`. */
+  readonly work?: WorkControl | undefined;
   /** Checks permissions. Default: every caller may call everything. */
   readonly gate?: Gate | undefined;
   /** The port for clients outside the network. Default: all clients are inside. */
@@ -61,6 +70,7 @@ export class GrpcServer implements AsyncDisposable {
       observer: observer ?? silentObserver,
       subjectAt: (call) => openCallOf(call)?.connection.caller?.subject ?? "",
       name,
+      work: new WorkCalls(options),
       serversAt: (call) =>
         serversFrom(localPortOf(call), options.tails.topics.servers(), options.external),
     });

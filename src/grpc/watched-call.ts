@@ -5,7 +5,7 @@ import type {
   ServerInterceptingCallInterface,
   ServerInterceptor,
 } from "@grpc/grpc-js";
-import { statusName } from "../api/index.ts";
+import { LOG_METHODS, statusName } from "../api/index.ts";
 import type { CallFacts, CallKind, CallObserver, ObservedCall, Span } from "../base/index.ts";
 import { explainRefusals } from "./message-size.ts";
 import { openCallOf } from "./open-call.ts";
@@ -169,7 +169,8 @@ export function watching(observer: CallObserver): ServerInterceptor {
     let kind = kinds.get(method.path);
     if (kind === undefined) {
       const [, service = "", name = ""] = method.path.split("/");
-      const isStream = method.requestStream || method.responseStream;
+      const mayWait = method.path === LOG_METHODS.Work.path;
+      const isStream = method.requestStream || method.responseStream || mayWait;
       kind = { system: "grpc", service, method: name, isStream };
       kinds.set(method.path, kind);
     }

@@ -1,5 +1,5 @@
 import type { Clock, ProglogError } from "../base/index.ts";
-import type { ClusterControl, ExternalPort, Tails, Topics } from "../service/index.ts";
+import type { ClusterControl, ExternalPort, Tails, Topics, WorkCalls } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
 /** Whether this server can take requests; the reason is for operators. */
@@ -23,6 +23,7 @@ export interface GatewayContext {
   readonly external: ExternalPort | undefined;
   /** Undefined if the log belongs to no cluster. */
   readonly control: ClusterControl | undefined;
+  readonly work: WorkCalls;
 }
 
 /**

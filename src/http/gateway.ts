@@ -3,8 +3,15 @@ import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { quote } from "../api/index.ts";
 import { ProglogError, silentCallObserver, silentObserver, systemClock } from "../base/index.ts";
 import type { CallObserver, Clock, Observer } from "../base/index.ts";
-import { permissionOfRoute } from "../service/index.ts";
-import type { ClusterControl, Gate, Meter, ExternalPort, Tails } from "../service/index.ts";
+import { permissionOfRoute, WorkCalls } from "../service/index.ts";
+import type {
+  ClusterControl,
+  Gate,
+  Meter,
+  ExternalPort,
+  Tails,
+  WorkControl,
+} from "../service/index.ts";
 import { BodyReader } from "./body.ts";
 import { HttpConnections } from "./connections.ts";
 import type { OpenRequest } from "./connections.ts";
@@ -31,6 +38,8 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly external?: ExternalPort | undefined;
   /** Changes topics, and answers the requests about consumer groups. Default: their paths return 404. */
   readonly control?: ClusterControl | undefined;
+  /** Answers the calls of workers. Default: their path returns 404. */
+  readonly work?: WorkControl | undefined;
   readonly observer?: Observer;
   /** Receives every request. */
   readonly calls?: CallObserver | undefined;
@@ -100,6 +109,7 @@ class Gateway implements HttpGateway, ExchangeHost {
       metrics: options.metrics,
       external: options.external,
       control: options.control,
+      work: new WorkCalls(options),
     };
     this.server = this.#createServer();
     const streams = new Http2Requests(this.limits, (...request) => this.#begin(...request));
@@ -218,6 +228,7 @@ class Gateway implements HttpGateway, ExchangeHost {
     // Frees the port. It also stops Node's timer for timeouts, which runs even without a port.
     const closed = new Promise<void>((resolve) => server.close(() => resolve()));
     for (const stream of this.#streams) stream.stop(shutdownError());
+    this.#context.work.stop(shutdownError());
     server.closeIdleConnections();
     await this.#idle(timeoutMs);
     server.closeAllConnections();

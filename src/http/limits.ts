@@ -31,3 +31,5 @@ export const httpRequestsAheadMax = 1_000;
 export const eventIdPartitionsMax = 128;
 /** The settings of a topic in one request that are checked for a warning. Kafka has fewer. */
 export const settingsWarnedMax = 100;
+/** Brackets and commas in the call of a worker: enough for all outputs with a key and two headers. */
+export const workMarksMax = 250_000;

@@ -7,6 +7,7 @@ import { GROUP_PATHS, GROUP_SCHEMAS } from "./openapi-groups.ts";
 import { inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
 import type { Json } from "./openapi-parts.ts";
 import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./openapi-topics.ts";
+import { WORK_PATHS, WORK_SCHEMAS } from "./openapi-work.ts";
 import { PARTITIONS_HEADER } from "./origin.ts";
 
 /* The shapes of requests and answers, as JSON Schema 2020-12. */
@@ -339,6 +340,7 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   WholeNumber: wholeNumber,
   ...TOPIC_SCHEMAS,
   ...GROUP_SCHEMAS,
+  ...WORK_SCHEMAS,
 };
 
 const READ_ERRORS = { 404: "There is no record at this offset, or no such topic." };
@@ -568,6 +570,7 @@ export const OPENAPI: Json = {
     "/v1/offsets": { get: getOffsets },
     ...TOPIC_PATHS,
     ...GROUP_PATHS,
+    ...WORK_PATHS,
     "/healthz": { get: getHealth },
     "/readyz": { get: getReadiness },
     "/metrics": { get: getMetrics },

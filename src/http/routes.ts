@@ -14,6 +14,7 @@ import {
 } from "./operations.ts";
 import { produceRecords } from "./produce.ts";
 import { changeTopic, createTopic, deleteTopic, getTopic, getTopics } from "./topic-routes.ts";
+import { work } from "./work.ts";
 
 export type Handler = (context: GatewayContext, exchange: Exchange) => Promise<void> | void;
 
@@ -34,6 +35,7 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/v1/groups/describe", { GET: describeGroup }],
   ["/v1/groups/reset", { POST: resetGroup }],
   ["/v1/groups/delete", { POST: deleteGroup }],
+  ["/v1/work", { POST: work }],
   ["/healthz", { GET: getHealth }],
   ["/readyz", { GET: getReadiness }],
   ["/metrics", { GET: getMetrics }],
@@ -59,8 +61,8 @@ export function methodsOf(route: Route): string {
 }
 
 const METHODS: readonly string[] = ["GET", "HEAD", "POST", "OPTIONS"];
-/** Its duration depends on the client. */
-const STREAM = "GET /v1/records";
+/** Their duration depends on the client. */
+const STREAMS: readonly string[] = ["GET /v1/records", "POST /v1/work"];
 
 const KINDS: ReadonlyMap<string, CallKind> = new Map(
   [...ROUTES.keys()]
@@ -78,5 +80,5 @@ export function kindOf(method: string, path: string): CallKind {
 }
 
 function kind(method: string): CallKind {
-  return { system: "http", service: "http", method, isStream: method === STREAM };
+  return { system: "http", service: "http", method, isStream: STREAMS.includes(method) };
 }

@@ -68,3 +68,4 @@ export { type Access, findPartition, isBehind, partitionIn, tailsOf, targetOf } 
 export { NO_TOPIC_ID, TopicIds } from "./topic-ids.ts";
 export { type ListedTopic, offsetsSince, type PartitionReader, type Topics } from "./topics.ts";
 export { createByAppend, findPartitions, inPartition, partitionerOf } from "./whole-topic.ts";
+export { isPoll, WorkCalls } from "./work-calls.ts";

@@ -45,6 +45,8 @@ export const answersBytesMin: number = 64 * KiB;
 export const answersForcedPerCheck = 8;
 /** After answers of this size, a connection gets further ones in the next event loop turn. */
 export const answersBytesPerTurn: number = 8 * MiB;
+/** While memory is short, one large answer for a worker passes after this time. */
+export const workAnswerPatienceMs = 1_000;
 /** The time from a revoked permission to closing a stream whose client does not read. */
 export const revokedLingerMs = 500;
 /** The interval and the timeout of pings on gRPC connections without traffic. */

@@ -45,6 +45,7 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/cluster\.v1\.Cluster\/(ResetGroup|DeleteGroup)$/, "change groups"],
   [/^\/grpc\.reflection\./, "administer"],
   [/^POST \/(v1\/records)?$/, "produce"],
+  [/^POST \/v1\/work$/, "consume"],
   [/^POST \/v1\/topics/, "administer"],
   [/^POST \/v1\/groups\//, "change groups"],
   [/^(GET|HEAD) (\/|\/v1\/records)$/, "consume"],

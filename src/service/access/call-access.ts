@@ -109,6 +109,11 @@ export class CallAccess {
     return error;
   }
 
+  /** For a part of the same call that needs another permission. */
+  withPermission(permission: Permission): CallAccess {
+    return new CallAccess(this.#context, this.caller, permission, this.#method);
+  }
+
   /** Why the caller may not use the topic; undefined if it may. An empty name means `default`. */
   refusal(name: string): ProglogError | undefined {
     const topic = name || DEFAULT_TOPIC;

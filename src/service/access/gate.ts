@@ -31,7 +31,7 @@ export class Gate {
   readonly #observer: Observer;
   readonly #context: AccessContext;
   /** Open calls, with the function that ends each. */
-  readonly #open = new Map<CallAccess, (error: ProglogError) => void>();
+  readonly #open = new Set<{ access: CallAccess; revoke: (error: ProglogError) => void }>();
 
   constructor(options: GateOptions) {
     this.#authorizer = options.authorizer;
@@ -69,18 +69,19 @@ export class Gate {
 
   /** Calls `revoke` once if the call loses its permission. The result ends the registration. */
   watch(access: CallAccess, revoke: (error: ProglogError) => void): () => void {
-    this.#open.set(access, revoke);
-    return () => this.#open.delete(access);
+    const open = { access, revoke };
+    this.#open.add(open);
+    return () => this.#open.delete(open);
   }
 
   #recheckAll(): void {
     this.#context.consumers = new WeakMap();
-    for (const [access, revoke] of this.#open) {
-      const error = access.refusalAfterWait();
+    for (const open of this.#open) {
+      const error = open.access.refusalAfterWait();
       if (error === undefined) continue;
-      this.#open.delete(access);
+      this.#open.delete(open);
       // Part of the stream may have been appended, so `notAppended` must not be set.
-      revoke(new ProglogError(error.code, error.message));
+      open.revoke(new ProglogError(error.code, error.message));
     }
   }
 

@@ -110,6 +110,7 @@ const ROUTES: Readonly<Record<string, Operation>> = {
   "POST /": "produce",
   "GET /v1/records": "consume",
   "POST /v1/records": "produce",
+  "POST /v1/work": "consume",
   "GET /v1/offsets": "describeTopic",
   "GET /v1/servers": "list",
   "GET /v1/topics": "list",

@@ -28,6 +28,9 @@ export const PEER_METHODS = {
   forwardAppends: 16,
   /** An operator's request, forwarded by a follower. */
   control: 17,
+  /** The call of a worker, forwarded by a follower, and a piece of a long answer to it. */
+  work: 18,
+  workPiece: 19,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
 

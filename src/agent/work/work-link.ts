@@ -1,0 +1,206 @@
+/**
+ * Calls of workers between a follower and the leader. They share a connection with Raft's entries, which drops
+ * messages if too many bytes wait. So few calls run at a time, and the follower fetches a long answer in pieces.
+ *
+ * `work`: the subject after its length u16, then a WorkRequest. The reply: 0 and a WorkResponse, or 1 · ticket u32 ·
+ * length u32. `workPiece`: ticket u32 · position u32. The reply has the bytes from there on.
+ */
+import {
+  decodeWorkRequest,
+  decodeWorkResponse,
+  encodeWorkRequest,
+  encodeWorkResponse,
+} from "../../api/index.ts";
+import { Deque, ProglogError } from "../../base/index.ts";
+import type { Clock, ConfigurationMember, WorkRequest, WorkResponse } from "../../base/index.ts";
+import type { WorkControl } from "../../service/index.ts";
+import type { PeerCalls } from "../../transport/index.ts";
+import * as limits from "../limits.ts";
+
+const WHOLE = 0;
+const IN_PIECES = 1;
+
+/** A limited amount of running work. Further work waits in its order. */
+class Window {
+  readonly #waiting = new Deque<{ readonly units: number; readonly start: () => void }>();
+  #free: number;
+
+  constructor(units: number) {
+    this.#free = units;
+  }
+
+  async run<T>(units: number, work: () => Promise<T>): Promise<T> {
+    if (this.#waiting.length === 0 && units <= this.#free) this.#free -= units;
+    else if (this.#waiting.length >= limits.forwardedWorkWaitingMax) throw busy();
+    else await new Promise<void>((start) => this.#waiting.push({ units, start }));
+    try {
+      return await work();
+    } finally {
+      this.#free += units;
+      this.#admit();
+    }
+  }
+
+  #admit(): void {
+    for (let next = this.#waiting.peek(); next !== undefined; next = this.#waiting.peek()) {
+      if (next.units > this.#free) return;
+      this.#waiting.shift();
+      this.#free -= next.units;
+      next.start();
+    }
+  }
+}
+
+function busy(): ProglogError {
+  const message = "too many calls of workers wait for the leader: retry later, or call the leader";
+  return new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
+}
+
+/** The leader, and a signal that is aborted soon after another one is known. */
+export interface WorkLeader {
+  readonly member: ConfigurationMember;
+  readonly replaced: AbortSignal;
+}
+
+/** The follower's side. */
+export class WorkSender {
+  readonly #calls: Pick<PeerCalls, "call">;
+  readonly #requests = new Window(limits.forwardedWorkCallsMax);
+  readonly #pieces = new Window(limits.forwardedWorkPiecesMax);
+
+  constructor(calls: Pick<PeerCalls, "call">) {
+    this.#calls = calls;
+  }
+
+  /**
+   * `leaderNow` is called when it is the turn of the call, and throws if it should not be sent any more. A call that
+   * was sent is not cancelled with its client, because only its answer names the leases to give back.
+   */
+  send(request: WorkRequest, subject: string, leaderNow: () => WorkLeader): Promise<WorkResponse> {
+    const name = Buffer.from(subject);
+    const head = Buffer.alloc(2);
+    head.writeUInt16LE(name.length);
+    const payload = Buffer.concat([head, name, encodeWorkRequest(request)]);
+    const units = Math.ceil(payload.length / limits.forwardedWorkCallBytes);
+    return this.#requests.run(Math.min(units, limits.forwardedWorkCallsMax), async () => {
+      const leader = leaderNow();
+      const reply = await this.#call(leader, "work", payload);
+      if (reply[0] === WHOLE) return decodeWorkResponse(reply.subarray(1));
+      return decodeWorkResponse(await this.#fetch(leader, reply));
+    });
+  }
+
+  #fetch(leader: WorkLeader, reply: Buffer): Promise<Buffer> {
+    return this.#pieces.run(1, async () => {
+      const ticket = reply.readUInt32LE(1);
+      const length = reply.readUInt32LE(5);
+      const pieces: Buffer[] = [];
+      for (let at = 0; at < length; at += limits.forwardedWorkPieceBytes) {
+        const asked = Buffer.alloc(8);
+        asked.writeUInt32LE(ticket, 0);
+        asked.writeUInt32LE(at, 4);
+        // The call itself was carried out, so an error must not have `notAppended`.
+        const piece = await this.#call(leader, "workPiece", asked).catch((caught: unknown) => {
+          throw new ProglogError("UNAVAILABLE", ProglogError.from(caught).message);
+        });
+        pieces.push(piece);
+      }
+      return Buffer.concat(pieces);
+    });
+  }
+
+  async #call(leader: WorkLeader, method: "work" | "workPiece", payload: Buffer): Promise<Buffer> {
+    const { member, replaced: signal } = leader;
+    const options = { timeoutMs: limits.forwardTimeoutMs, signal };
+    try {
+      return asBuffer(await this.#calls.call(member, method, payload, options));
+    } catch (caught) {
+      if (!signal.aborted || ProglogError.from(caught).code !== "CANCELLED") throw caught;
+      throw new ProglogError(
+        "UNAVAILABLE",
+        `${member.name} lost the leadership before it answered`,
+      );
+    }
+  }
+}
+
+interface KeptAnswer {
+  readonly bytes: Buffer;
+  readonly cancelExpiry: () => void;
+}
+
+/** The leader's side. A forwarded call never waits for a lease, and is never forwarded again. */
+export class WorkReceiver {
+  readonly #local: WorkControl;
+  readonly #clock: Clock;
+  /** For each follower, by ticket, the oldest first. */
+  readonly #kept = new Map<number, Map<number, KeptAnswer>>();
+  #ticket = 0;
+
+  constructor(calls: Pick<PeerCalls, "handle">, local: WorkControl, clock: Clock) {
+    this.#local = local;
+    this.#clock = clock;
+    calls.handle("work", (payload, { clusterId, name, replicaId }) => {
+      if (clusterId !== "") return this.#answer(asBuffer(payload), replicaId);
+      const text = `${name} has not joined a cluster, so it cannot forward calls of workers`;
+      throw new ProglogError("PERMISSION_DENIED", text, { notAppended: true });
+    });
+    calls.handle("workPiece", (payload, { replicaId }) =>
+      this.#piece(asBuffer(payload), replicaId),
+    );
+  }
+
+  close(): void {
+    for (const [from, answers] of this.#kept) {
+      for (const ticket of answers.keys()) this.#drop(from, ticket);
+    }
+  }
+
+  async #answer(payload: Buffer, from: number): Promise<Uint8Array> {
+    const end = 2 + payload.readUInt16LE(0);
+    const subject = payload.toString("utf8", 2, end);
+    const request = Object.assign(decodeWorkRequest(payload.subarray(end)), { waitMs: 0 });
+    const bytes = encodeWorkResponse(await this.#local.work(request, { subject }));
+    if (bytes.length <= limits.forwardedWorkCallBytes) {
+      return Buffer.concat([Buffer.of(WHOLE), bytes]);
+    }
+    const reply = Buffer.alloc(9, IN_PIECES);
+    reply.writeUInt32LE(this.#keep(from, bytes), 1);
+    reply.writeUInt32LE(bytes.length, 5);
+    return reply;
+  }
+
+  #keep(from: number, bytes: Buffer): number {
+    const ticket = (this.#ticket = (this.#ticket + 1) >>> 0);
+    const answers = this.#kept.get(from) ?? new Map<number, KeptAnswer>();
+    const cancelExpiry = this.#clock.after(limits.forwardTimeoutMs, () => this.#drop(from, ticket));
+    this.#kept.set(from, answers.set(ticket, { bytes, cancelExpiry }));
+    // The follower has no more calls than these, so it has given up the oldest.
+    const [oldest = ticket] = answers.keys();
+    if (answers.size > limits.forwardedWorkCallsMax) this.#drop(from, oldest);
+    return ticket;
+  }
+
+  #piece(asked: Buffer, from: number): Uint8Array {
+    const ticket = asked.readUInt32LE(0);
+    const start = asked.readUInt32LE(4);
+    const bytes = this.#kept.get(from)?.get(ticket)?.bytes;
+    if (bytes === undefined) {
+      throw new ProglogError("UNAVAILABLE", "the leader no longer has the answer: repeat the call");
+    }
+    const end = start + limits.forwardedWorkPieceBytes;
+    if (end >= bytes.length) this.#drop(from, ticket);
+    return bytes.subarray(start, end);
+  }
+
+  #drop(from: number, ticket: number): void {
+    const answers = this.#kept.get(from);
+    answers?.get(ticket)?.cancelExpiry();
+    answers?.delete(ticket);
+    if (answers?.size === 0) this.#kept.delete(from);
+  }
+}
+
+function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
+}
