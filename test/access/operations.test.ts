@@ -117,6 +117,17 @@ function listing(of: "topic" | "group" | "cluster", operation: keyof typeof BIT)
 
 /** It changes when the topic is created again. */
 let ordersId = "";
+const WORK = {
+  topic: "orders",
+  group: "workers",
+  worker: "",
+  requestId: "",
+  results: [],
+  maxLeases: 0,
+  runRecords: 0,
+  waitMs: 0,
+  settings: {},
+};
 const orders = { log: "orders" };
 const batch = (): Uint8Array => encodeBatch([{ value: Buffer.from("x") }], { nowMs: 1 });
 const batchRequest = { ...orders, batch: batch(), expectedOffset: undefined };
@@ -218,6 +229,8 @@ const ROWS: Record<
       log("ConsumeBatches", consumeRequest(0, orders)),
       http("GET /v1/records?topic=orders&offset=0"),
       http("GET /v1/records?topic=orders&partition=all"),
+      log("Work", api.encodeWorkRequest(WORK)),
+      http("POST /v1/work?topic=orders&group=workers", {}),
       listing("topic", "read"),
       asking(kafka.FETCH, 4, {
         maxWaitMs: 0,

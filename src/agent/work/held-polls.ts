@@ -66,7 +66,7 @@ export class HeldPoll {
 class PollGroup {
   readonly clock: Clock;
   /** The one that has asked the longest ago is the first. */
-  readonly waiting = new Set<HeldPoll>();
+  readonly waiting: Set<HeldPoll> = new Set<HeldPoll>();
   /** Those that wait, and those that are asking the leader. */
   polls = 0;
   /** Something has changed since the running questions were sent. */
