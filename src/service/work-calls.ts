@@ -66,14 +66,14 @@ export class WorkCalls {
 
   async answer<T>(request: WorkRequest, call: WorkCall<T>): Promise<T> {
     const { access, holding } = call;
-    const control = this.#control;
-    if (control === undefined) {
-      throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
-    }
     if (this.#gate !== undefined && access === undefined) {
       throw new ProglogError("PERMISSION_DENIED", "the caller of this connection is unknown");
     }
     access?.check(request.topic);
+    const control = this.#control;
+    if (control === undefined) {
+      throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
+    }
     checkRequest(request);
     holding?.hold(objectBytesOf(request));
     const hasOutputs = request.results.some(({ outputs }) => outputs !== undefined);
