@@ -15,7 +15,9 @@ import type { Brokers, HostPort } from "./brokers.ts";
 import { KAFKA_ERROR } from "./errors.ts";
 import type { Authentication, Login } from "./login.ts";
 import type { ProducerOrder } from "./producer-order.ts";
+import type { ReadAhead } from "./read-ahead.ts";
 import type { RequestRoom } from "./request-memory.ts";
+import type { Timeouts } from "./timeouts.ts";
 
 /** What the requests need of this server. */
 export interface KafkaServices {
@@ -43,6 +45,8 @@ export interface ConnectionState {
   /** The client's `address:port`. */
   readonly name: string;
   readonly order: ProducerOrder;
+  readonly timeouts: Timeouts;
+  readonly ahead: ReadAhead;
   /** The client sends nothing more. */
   hasEnded: boolean;
 }

@@ -17,11 +17,13 @@ import {
 import type { RequestHeader } from "./messages/index.ts";
 import { Outbox } from "./outbox.ts";
 import { ProducerOrder } from "./producer-order.ts";
+import { ReadAhead } from "./read-ahead.ts";
 import { HANDLERS, supportedVersions } from "./requests/index.ts";
 import type { Handler, WriteAnswer } from "./requests/index.ts";
 import { RequestRoom } from "./request-memory.ts";
 import type { Room } from "./request-memory.ts";
 import { areTurnsTaken, ownTurn } from "./long-steps.ts";
+import { Timeouts } from "./timeouts.ts";
 import { WireReader, WireWriter } from "./wire.ts";
 
 export interface ConnectionOptions {
@@ -84,6 +86,8 @@ export class KafkaConnection {
   /** The bytes that were received and sent at the last progress, and the time in the way of others since. */
   #progress = { bytes: 0, stalledMs: 0 };
   #clientId = "";
+  readonly #clientHost: string;
+  #willProceed = false;
   readonly #state: ConnectionState;
   /** Aborted when requests must not wait any longer. */
   readonly #ending = new AbortController();
@@ -93,12 +97,15 @@ export class KafkaConnection {
     this.#options = options;
     this.#login = new Login(socket, options.services);
     const { remoteAddress = "", remotePort = 0 } = socket;
+    this.#account = options.room.meter.open((reason) => this.#refuse(reason));
+    this.#clientHost = `/${remoteAddress}`;
     this.#state = {
       name: `${remoteAddress}:${remotePort}`,
       order: new ProducerOrder(),
+      timeouts: new Timeouts(),
+      ahead: new ReadAhead(options.room, this.#account, this.#ending.signal),
       hasEnded: false,
     };
-    this.#account = options.room.meter.open((reason) => this.#refuse(reason));
     this.#outbox = new Outbox(socket, () => this.#proceed());
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
     // Requests that have arrived before the client's end are still processed.
@@ -156,6 +163,16 @@ export class KafkaConnection {
     const timeoutMs = this.#awaitsRest ? limits.kafkaRequestSilentMs : limits.kafkaIdleMs;
     if (timeoutMs !== this.#timeoutMs) socket.setTimeout((this.#timeoutMs = timeoutMs));
     if (this.#isFinished) socket.end();
+  }
+
+  /** Proceeds after the requests that end at the same time, so that the answers of one fsync share a write. */
+  #proceedSoon(): void {
+    if (this.#willProceed) return;
+    this.#willProceed = true;
+    process.nextTick(() => {
+      this.#willProceed = false;
+      if (!this.#socket.destroyed) this.#proceed();
+    });
   }
 
   get #mayRead(): boolean {
@@ -284,10 +301,11 @@ export class KafkaConnection {
       return true;
     }
     // Clients begin with the newest version that they know, and choose another by this answer.
-    const writer = new WireWriter();
-    encodeResponseHeader(writer, { ...header, apiVersion: 0 });
+    const writer = newFrame();
+    const { apiKey, correlationId } = header;
+    encodeResponseHeader(writer, { apiKey, apiVersion: 0, correlationId });
     API_VERSIONS.encodeResponse(writer, supportedVersions(KAFKA_ERROR.unsupportedVersion), 0);
-    finish(last, framed(writer.finish()));
+    finish(last, framed(writer));
     return true;
   }
 
@@ -316,7 +334,8 @@ export class KafkaConnection {
       room.end();
       return;
     }
-    this.#proceed();
+    if (this.#exchanges.length > 1) this.#proceedSoon();
+    else this.#proceed();
     // The client needs time to read why.
     if (this.#login.hasFailed) {
       setTimeout(() => this.#socket.destroy(), limits.kafkaLoginFailedMs);
@@ -326,7 +345,11 @@ export class KafkaConnection {
   async #authenticate(exchange: Exchange): Promise<Buffer[] | undefined> {
     exchange.state = "running";
     const { errorCode, authBytes } = await this.#login.authenticate(exchange.frame);
-    return errorCode === KAFKA_ERROR.none ? framed([Buffer.from(authBytes)]) : undefined;
+    if (errorCode !== KAFKA_ERROR.none) return undefined;
+    // Bytes after their length are a frame.
+    const writer = new WireWriter();
+    writer.bytes(authBytes, false);
+    return writer.finish();
   }
 
   async #answer(exchange: Exchange, header: RequestHeader): Promise<Buffer[] | undefined> {
@@ -349,10 +372,10 @@ export class KafkaConnection {
     if (hasWaited) this.#proceed();
     const write = await begun.answer;
     if (write === undefined) return undefined;
-    const writer = new WireWriter();
+    const writer = newFrame();
     encodeResponseHeader(writer, header);
     for (const steps = write(writer); steps.next().done !== true;) await ownTurn();
-    return framed(writer.finish());
+    return framed(writer);
   }
 
   /**
@@ -375,7 +398,7 @@ export class KafkaConnection {
       api: handler.name,
       version: header.apiVersion,
       clientId: header.clientId ?? "",
-      clientHost: `/${this.#socket.remoteAddress ?? ""}`,
+      clientHost: this.#clientHost,
       connection: this.#state,
       ending: this.#ending.signal,
       room,
@@ -387,6 +410,7 @@ export class KafkaConnection {
 
   /** Other requests wait for room: answers a fetch early, and closes the connection if it stalls. */
   #giveWay(): void {
+    this.#state.ahead.clear();
     const first = this.#exchanges.peek()?.room;
     if (
       first?.isInTheWay === true &&
@@ -415,6 +439,7 @@ export class KafkaConnection {
   #leaveRoom(): void {
     this.#arriving?.end();
     this.#outbox.close();
+    this.#state.ahead.clear();
     for (const { room, state } of this.#exchanges) {
       if (state === "waiting" || state === "done") room.end();
       else room.cancel();
@@ -455,8 +480,16 @@ function finish(exchange: Exchange, answer: Buffer[] | undefined): number {
   return bytes;
 }
 
-function framed(chunks: readonly Buffer[]): Buffer[] {
-  const length = Buffer.allocUnsafe(Frames.LENGTH_BYTES);
-  length.writeInt32BE(chunks.reduce((sum, chunk) => sum + chunk.length, 0));
-  return [length, ...chunks];
+/** A writer with space for the length, which `framed` sets. */
+function newFrame(): WireWriter {
+  const writer = new WireWriter();
+  writer.int32(0);
+  return writer;
+}
+
+function framed(writer: WireWriter): Buffer[] {
+  const length = writer.length - Frames.LENGTH_BYTES;
+  const chunks = writer.finish();
+  (chunks[0] as Buffer).writeInt32BE(length);
+  return chunks;
 }

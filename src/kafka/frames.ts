@@ -17,11 +17,7 @@ export class Frames {
   /** Whether `next` would return a message, or throw. */
   get hasMessage(): boolean {
     if (this.#received < Frames.LENGTH_BYTES) return false;
-    const length = Buffer.concat(
-      this.#chunks.slice(0, Frames.LENGTH_BYTES),
-      Frames.LENGTH_BYTES,
-    ).readInt32BE();
-    return this.#received >= Frames.LENGTH_BYTES + length;
+    return this.#received >= Frames.LENGTH_BYTES + this.#declaredLength();
   }
 
   /** The bytes that have arrived, and that `next` has not returned. */
@@ -53,15 +49,19 @@ export class Frames {
    */
   nextLength(bytesMax: number): number | undefined {
     if (this.#received < Frames.LENGTH_BYTES) return undefined;
-    if ((this.#chunks[0] as Buffer).length < Frames.LENGTH_BYTES) {
-      this.#chunks = [Buffer.concat(this.#chunks)];
-    }
-    const length = (this.#chunks[0] as Buffer).readInt32BE();
+    const length = this.#declaredLength();
     if (length >= 0 && length <= bytesMax) return length;
     throw new ProglogError(
       "INVALID_ARGUMENT",
       `a request declares ${length} bytes; at most ${bytesMax} are allowed`,
     );
+  }
+
+  #declaredLength(): number {
+    if ((this.#chunks[0] as Buffer).length < Frames.LENGTH_BYTES) {
+      this.#chunks = [Buffer.concat(this.#chunks)];
+    }
+    return (this.#chunks[0] as Buffer).readInt32BE();
   }
 
   #drop(bytes: number): void {

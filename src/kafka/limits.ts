@@ -19,6 +19,14 @@ export const kafkaRequestsShare: number = 3 / 16;
 export const kafkaWorkShare: number = 4 / 16;
 export const kafkaAnswersShare: number = 4 / 16;
 export const kafkaReadsShare: number = 2 / 16;
+/** The share of it for batches that are read ahead, which is used only while half of the limit is free. */
+export const kafkaAheadShare: number = 1 / 16;
+/** What is read ahead for one connection. */
+export const kafkaAheadBytesMax: number = 2 * kafkaFetchBytesMax;
+export const kafkaAheadPartitionsMax = 64;
+/** These batches are checked in this interval, and dropped if the client has not come after so many checks. */
+export const kafkaAheadCheckMs = 250;
+export const kafkaAheadChecksMax = 8;
 /** A connection is read this far without room. A request up to this size needs none to arrive. */
 export const kafkaReadAheadBytes: number = 16 * KiB;
 /** The memory of a request without elements. */
@@ -34,6 +42,8 @@ export const kafkaGiveWayMs = 500;
 export const kafkaProgressBytes: number = 256 * KiB;
 export const kafkaUnreadMs = 20_000;
 export const kafkaUnsentMs = 5_000;
+/** Produce requests share a timer, so one can time out this much late. */
+export const kafkaTimeoutLateMsMax = 100;
 /** The longest time that a request for new records waits. */
 export const kafkaWaitMsMax = 60_000;
 /** Different causes of closed connections that are logged; each is logged once. */

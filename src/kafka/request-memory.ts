@@ -11,6 +11,8 @@
  * A request waits only for a pool after those of which it holds bytes, so there is no deadlock. Two
  * kinds of holders depend on their client, and give way while others wait: fetches that wait for records
  * are answered early, and connections that neither read nor send are closed.
+ *
+ * Batches that are read ahead (`read-ahead.ts`) belong to no request, and use memory that is spare.
  */
 import { ProglogError } from "../base/index.ts";
 import { processMeter } from "../service/index.ts";
@@ -18,12 +20,28 @@ import type { Account, Meter } from "../service/index.ts";
 import * as limits from "./limits.ts";
 import { Lease, Pool } from "./memory-pool.ts";
 
+/** The memory of a view of a buffer. */
+const VIEW_BYTES = 100;
+
+/** The memory that batches keep in use. They are views of buffers, which can have other bytes too. */
+export function keptBytesOf(batches: readonly Uint8Array[]): number {
+  let bytes = 0;
+  let last: ArrayBufferLike | undefined;
+  for (const { buffer } of batches) {
+    bytes += VIEW_BYTES + (buffer === last ? 0 : buffer.byteLength);
+    last = buffer;
+  }
+  return bytes;
+}
+
 export class Room {
   readonly meter: Meter;
   readonly requests: Pool;
   readonly work: Pool;
   readonly answers: Pool;
   readonly reads: Pool;
+  /** What all connections have read ahead. */
+  aheadBytes = 0;
   readonly #watchers = new Set<() => void>();
   #timer: NodeJS.Timeout | undefined;
 
@@ -35,6 +53,18 @@ export class Room {
     this.work = pool(limits.kafkaWorkShare);
     this.answers = pool(limits.kafkaAnswersShare);
     this.reads = pool(limits.kafkaReadsShare);
+  }
+
+  /** Whether so many more bytes may be read ahead. */
+  maySpare(bytes: number): boolean {
+    const { bytesMax, free } = this.meter;
+    if (this.#isCrowded || free - bytes < bytesMax / 2) return false;
+    return this.aheadBytes + bytes <= limits.kafkaAheadShare * bytesMax;
+  }
+
+  get #isCrowded(): boolean {
+    const { requests, work, answers, reads } = this;
+    return requests.isCrowded || work.isCrowded || answers.isCrowded || reads.isCrowded;
   }
 
   /** Calls back every `limits.kafkaRoomCheckMs` while requests wait. Returns a function that unsubscribes. */
@@ -52,7 +82,7 @@ export class Room {
     const pools = [this.requests, this.work, this.answers, this.reads];
     // The pools do not hear when other ports return memory to the meter.
     for (const pool of pools) pool.admit();
-    if (!pools.some(({ isCrowded }) => isCrowded)) return;
+    if (!this.#isCrowded) return;
     for (const listener of this.#watchers) listener();
     this.#checkSoon();
   }

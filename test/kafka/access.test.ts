@@ -24,6 +24,7 @@ import {
   SASL_HANDSHAKE,
   SYNC_GROUP,
 } from "../../src/kafka/messages/index.ts";
+import { processRoom } from "../../src/kafka/request-memory.ts";
 import { credentials, writeServerFiles } from "../support/credentials.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
@@ -248,6 +249,34 @@ describe("a connection with SASL", () => {
     const [partition] = (await waiting).responses[0]?.partitions ?? [];
     assert.deepEqual([partition?.errorCode, partition?.records?.length], [DENIED, 0]);
     assert.match(await server.logged("access.revoked"), /root not permitted to consume/);
+  });
+
+  test("does not get records that were read ahead before its permission was revoked", async (t) => {
+    const server = await secured(t);
+    // More than the log keeps in memory.
+    const value = Buffer.alloc(900_000);
+    await Promise.all(
+      Array.from({ length: 14 }, () =>
+        server.agent.commitLog.appendBatch(encodeBatch([{ value }], { nowMs: 1 }), {}),
+      ),
+    );
+    using client = await loggedIn(server, "root");
+    const fetch = async (fetchOffset: number): Promise<unknown[]> => {
+      const partitions = [{ partition: 0, fetchOffset, partitionMaxBytes: 1 }];
+      const { responses } = await client.ask(FETCH, 4, {
+        topics: [{ topic: "default", partitions }],
+      });
+      const [partition] = responses[0]?.partitions ?? [];
+      return [partition?.errorCode, partition?.records?.length];
+    };
+    await fetch(0);
+    await fetch(1);
+    writeFileSync(server.files.aclPolicyFile, "p, root, *, produce\n");
+    await server.logged("policy.reloaded");
+    assert.deepEqual(await fetch(2), [DENIED, 0]);
+    // A read that still runs holds more than the batch.
+    const { aheadBytes } = processRoom();
+    assert.ok(aheadBytes === 0 || aheadBytes > 4 * value.length);
   });
 
   test("owns its producers by the name of its user", async (t) => {

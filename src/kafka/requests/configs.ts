@@ -42,9 +42,9 @@ export async function describeConfigs(
   const asked = withoutRepeats(resources, nameOf);
   const results = await answerEach(asked, (each): Result => {
     const { resourceType, resourceName, configurationKeys } = each;
-    const resource = { resourceType, resourceName };
     const refuse = (errorCode: number, errorMessage: string): Result => ({
-      ...resource,
+      resourceType,
+      resourceName,
       errorCode,
       errorMessage,
       configs: [],
@@ -52,7 +52,12 @@ export async function describeConfigs(
     const keys = new Set(configurationKeys);
     const answer = (configs: readonly Config[]): Result => {
       const wanted = configs.filter(({ name }) => keys.size === 0 || keys.has(name));
-      return { ...resource, errorCode: KAFKA_ERROR.none, configs: shown.add(wanted) };
+      return {
+        resourceType,
+        resourceName,
+        errorCode: KAFKA_ERROR.none,
+        configs: shown.add(wanted),
+      };
     };
     if (!KINDS.has(resourceType)) {
       return refuse(KAFKA_ERROR.invalidRequest, `there is no resource type ${resourceType}`);
@@ -80,7 +85,9 @@ export async function describeConfigs(
       return refuse(KAFKA_ERROR.policyViolation, text);
     }
     const configs = topicConfigs(topic.settings, votersCount);
-    return answer(includeSynonyms ? configs : configs.map((one) => ({ ...one, synonyms: [] })));
+    return answer(
+      includeSynonyms ? configs : configs.map((one) => Object.assign({}, one, { synonyms: [] })),
+    );
   });
   return { results };
 }

@@ -28,6 +28,7 @@ import {
   OFFSET_FETCH,
   OFFSET_FOR_LEADER_EPOCH,
 } from "../messages/index.ts";
+import { ReadAhead } from "../read-ahead.ts";
 import { RequestRoom, Room } from "../request-memory.ts";
 import { WireReader, WireWriter } from "../wire.ts";
 import { ANSWER_ELEMENTS_MAX } from "./elements.ts";
@@ -118,17 +119,17 @@ async function ask<T extends ApiTable>(
     observer: silentObserver,
   } as unknown as KafkaServices;
   const meter = new Meter();
+  const room = new Room(meter);
+  const account = meter.open((reason) => assert.fail(reason));
+  const ending = new AbortController().signal;
   const call = new KafkaCall(services, {} as never, {
-    room: new RequestRoom(
-      new Room(meter),
-      meter.open((reason) => assert.fail(reason)),
-    ),
+    room: new RequestRoom(room, account),
     api: api.name as KafkaApiName,
     version,
     clientId: "",
     clientHost: "",
-    connection: {} as KafkaCall["connection"],
-    ending: new AbortController().signal,
+    connection: { ahead: new ReadAhead(room, account, ending) } as KafkaCall["connection"],
+    ending,
   });
   const sent = new WireWriter();
   api.encodeRequest(sent, request as never, version);

@@ -66,7 +66,7 @@ export async function answerPartitions<Topic extends Partitioned, Answer>(
   return topics.map((topic) => {
     const from = at;
     at += topic.partitions.length;
-    return { ...topic, partitions: answers.slice(from, at) };
+    return Object.assign({}, topic, { partitions: answers.slice(from, at) });
   });
 }
 

@@ -6,6 +6,8 @@ import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type { FETCH } from "../messages/index.ts";
+import type { ReadAhead } from "../read-ahead.ts";
+import { keptBytesOf } from "../request-memory.ts";
 import type { RequestRoom } from "../request-memory.ts";
 import { ownTurn } from "../long-steps.ts";
 import { answerPartitions } from "./elements.ts";
@@ -20,8 +22,6 @@ const NEW_SESSION = 0;
 const NO_SESSION = -1;
 /** From this version on, requests name topics by their ids. */
 const TOPIC_IDS_SINCE = 13;
-/** The memory of a view of a buffer. */
-const VIEW_BYTES = 100;
 
 /**
  * The batches of several partitions. Waits until there are `minBytes` of them, a partition has an
@@ -93,8 +93,9 @@ class Reads {
   static async open(request: Request, call: KafkaCall): Promise<Reads> {
     const access = call.access();
     const { term } = call.topics.servers();
-    const asked = request.topics.map(({ topicId, partitions, ...named }) => {
-      const topic = call.version < TOPIC_IDS_SINCE ? named.topic : call.topicWithId(topicId);
+    const { ahead } = call.connection;
+    const asked = request.topics.map(({ topic: name, topicId, partitions }) => {
+      const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
       return { topic, topicId, partitions };
     });
     const topics = await answerPartitions(asked, (each, { topic }) => {
@@ -103,7 +104,7 @@ class Reads {
           ? KAFKA_ERROR.unknownTopicId
           : call.partition(topic, each.partition, access);
       const error = typeof log === "number" ? log : errorOf(each, term);
-      return new Read(each, typeof log === "number" ? undefined : log, error);
+      return new Read(each, typeof log === "number" ? undefined : log, error, ahead);
     });
     return new Reads(request, call, topics);
   }
@@ -207,7 +208,9 @@ class Reads {
       responses: this.#topics.map(({ topic = "", topicId, partitions }) => ({
         topic,
         topicId,
-        partitions: partitions.map((read) => read.answer(this.#abortedTransactions)),
+        partitions: partitions.map((read) =>
+          read.answer(this.#abortedTransactions, this.#maxBytes),
+        ),
       })),
     };
   }
@@ -225,16 +228,22 @@ function errorOf({ currentLeaderEpoch, fetchOffset }: Asked, term: number): numb
 class Read {
   readonly #partition: number;
   readonly #log: PartitionReader | undefined;
+  readonly #ahead: ReadAhead;
   readonly #bytesMax: number;
   readonly #batches: Uint8Array[] = [];
+  readonly #from: number;
   #next: number;
+  /** The last batches were not in the log's memory. */
+  #isFromDisk = false;
   /** The partition has failed, or its next batch does not fit. */
   #isOver = false;
   #isAtLimit = false;
   #bytes = 0;
   errorCode: number;
 
-  constructor(asked: Asked, log: PartitionReader | undefined, errorCode: number) {
+  constructor(asked: Asked, log: PartitionReader | undefined, errorCode: number, ahead: ReadAhead) {
+    this.#ahead = ahead;
+    this.#from = asked.fetchOffset;
     this.#partition = asked.partition;
     this.#log = log;
     this.#next = asked.fetchOffset;
@@ -279,8 +288,11 @@ class Read {
     const log = this.#log as PartitionReader;
     const wanted = Math.max(1, bytesMax);
     try {
+      const cached = log.readCached(this.#next, wanted);
+      this.#isFromDisk = cached === undefined;
       return (
-        log.readCached(this.#next, wanted) ??
+        cached ??
+        (await this.#ahead.take(log, this.#next)) ??
         (await room.reading(wanted, () => log.read(this.#next, wanted, signal)))
       );
     } catch (error) {
@@ -320,13 +332,20 @@ class Read {
     return this.#log?.onCommit(listener) ?? ((): void => undefined);
   }
 
-  answer(abortedTransactions: [] | null): PartitionAnswer {
+  /** Also tells the read-ahead where the client will continue. `bytesMax` is the limit of the request. */
+  answer(abortedTransactions: [] | null, bytesMax: number): PartitionAnswer {
     const partitionIndex = this.#partition;
     const ends = this.#log && this.#ends;
     const isDeleted = this.#log !== undefined && ends === undefined;
     const errorCode = isDeleted ? KAFKA_ERROR.unknownTopicOrPartition : this.errorCode;
     if (ends === undefined || errorCode !== KAFKA_ERROR.none) {
+      // The client may have lost its permission, or this server the leadership.
+      this.#ahead.clear();
       return { partitionIndex, errorCode, highWatermark: -1, abortedTransactions, records: [] };
+    }
+    if (this.#isFromDisk && this.#bytes > 0) {
+      const log = this.#log as PartitionReader;
+      this.#ahead.answered(log, this.#from, this.#next, Math.min(bytesMax, this.#bytesMax));
     }
     const { highWatermark, lowestOffset: logStartOffset } = ends;
     return {
@@ -346,11 +365,5 @@ class Read {
  * if they would keep much more memory in use than their room.
  */
 function compacted(batches: readonly Uint8Array[], bytes: number): readonly Uint8Array[] {
-  let keptBytes = 0;
-  let last: ArrayBufferLike | undefined;
-  for (const { buffer } of batches) {
-    keptBytes += VIEW_BYTES + (buffer === last ? 0 : buffer.byteLength);
-    last = buffer;
-  }
-  return keptBytes > 2 * bytes ? [Buffer.concat(batches, bytes)] : batches;
+  return keptBytesOf(batches) > 2 * bytes ? [Buffer.concat(batches, bytes)] : batches;
 }

@@ -49,7 +49,7 @@ function withOperations(topics: readonly Topic[], call: KafkaCall): Promise<Topi
   return answerEach(topics, (topic) =>
     topic.name === null || topic.errorCode === KAFKA_ERROR.topicDenied
       ? topic
-      : { ...topic, topicAuthorizedOperations: operationsOf(topic.name) },
+      : Object.assign({}, topic, { topicAuthorizedOperations: operationsOf(topic.name) }),
   );
 }
 

@@ -48,24 +48,25 @@ export async function produce(
   const access = call.access();
   // Kafka's timeout begins after its own write, so a single broker appends even without any time.
   const waitMs = timeoutMs > 0 ? timeoutMs : limits.kafkaWaitMsMax;
-  // The timer of `AbortSignal.timeout` would stay after the answer, usually for 30 seconds.
-  const expiry = new AbortController();
-  const timer = setTimeout(() => expiry.abort(timedOut()), waitMs).unref();
-  const timeout = expiry.signal;
-  // All appends start now, and in the order of the request.
-  const answers = topicData.map(({ topicId, partitionData, ...named }) => {
-    const topic = call.version < TOPIC_IDS_SINCE ? named.name : call.topicWithId(topicId);
-    const partitions = partitionData.map(({ index, records }) => {
-      const log = refusal ?? partitionOf(call, topic, index, access);
-      return append(call, log, { topic: topic ?? topicId, index, records, timeout });
-    });
-    return { topicId, name: named.name, partitions };
-  });
+  const timeout = call.connection.timeouts.join(waitMs);
   const responses: Topics[number][] = [];
-  for (const { partitions, ...topic } of answers) {
-    responses.push({ ...topic, partitionResponses: await Promise.all(partitions) });
+  try {
+    // All appends start now, and in the order of the request.
+    const answers = topicData.map(({ topicId, name, partitionData }) => {
+      const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
+      const partitions = partitionData.map(({ index, records }) => {
+        const log = refusal ?? partitionOf(call, topic, index, access);
+        const { signal } = timeout;
+        return append(call, log, { topic: topic ?? topicId, index, records, timeout: signal });
+      });
+      return { topicId, name, partitions };
+    });
+    for (const { topicId, name, partitions } of answers) {
+      responses.push({ topicId, name, partitionResponses: await Promise.all(partitions) });
+    }
+  } finally {
+    timeout.leave();
   }
-  clearTimeout(timer);
   if (acks !== NO_ANSWER) return { responses };
   const failed = responses
     .flatMap(({ partitionResponses }) => partitionResponses)
@@ -73,10 +74,6 @@ export async function produce(
   if (failed === undefined) return undefined;
   const reason = failed.errorMessage ?? `error ${failed.errorCode}`;
   throw new ProglogError("INVALID_ARGUMENT", `a batch with acks=0 was rejected: ${reason}`);
-}
-
-function timedOut(): DOMException {
-  return new DOMException("the timeout of the request has passed", "TimeoutError");
 }
 
 /** The partition, or the error code for the client. `topic` is undefined if no topic has the id. */
@@ -111,7 +108,10 @@ async function append(
 ): Promise<PartitionAnswer> {
   const batch = records ?? new Uint8Array();
   const refused = typeof log === "number" ? undefined : batchError(batch, call.version);
-  if (refused !== undefined) return { index, baseOffset: -1, ...refused };
+  if (refused !== undefined) {
+    const { errorCode, errorMessage } = refused;
+    return { index, errorCode, baseOffset: -1, errorMessage };
+  }
   if (batch.length < BATCH_OVERHEAD_BYTES)
     return { index, errorCode: log as number, baseOffset: -1 };
   const { order } = call.connection;

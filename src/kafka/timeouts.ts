@@ -1,0 +1,59 @@
+import { setMaxListeners } from "node:events";
+import * as limits from "./limits.ts";
+
+/** The share of its timeout by which a request may time out late. */
+const LATE_SHARE = 1 / 16;
+
+/** The signal of the requests that time out together. */
+export class Timeout {
+  readonly #controller = new AbortController();
+  readonly signal: AbortSignal = this.#controller.signal;
+  #timer: NodeJS.Timeout | undefined;
+  #atMs = 0;
+  #requests = 0;
+
+  constructor() {
+    // Each append listens while it waits for a leader.
+    setMaxListeners(0, this.signal);
+  }
+
+  /** Adds a request, unless the signal would come too early or too late for it. */
+  tryToJoin(timeoutMs: number): boolean {
+    if (this.signal.aborted) return false;
+    const dueMs = performance.now() + timeoutMs;
+    const lateMs = Math.min(Math.floor(LATE_SHARE * timeoutMs), limits.kafkaTimeoutLateMsMax);
+    if (this.#requests === 0) {
+      this.#atMs = dueMs + lateMs;
+      const delayMs = Math.min(timeoutMs + lateMs, limits.timerMsMax);
+      this.#timer = setTimeout(() => this.#controller.abort(timedOut()), delayMs).unref();
+    } else if (this.#atMs < dueMs || this.#atMs > dueMs + lateMs) {
+      return false;
+    }
+    this.#requests += 1;
+    return true;
+  }
+
+  /** A request is answered. */
+  leave(): void {
+    this.#requests -= 1;
+    if (this.#requests === 0) clearTimeout(this.#timer);
+  }
+}
+
+/** The timeouts of a connection's requests. A signal for each would be among their largest costs. */
+export class Timeouts {
+  #newest: Timeout | undefined;
+
+  /** Call `leave` on the result. */
+  join(timeoutMs: number): Timeout {
+    if (this.#newest?.tryToJoin(timeoutMs) !== true) {
+      this.#newest = new Timeout();
+      this.#newest.tryToJoin(timeoutMs);
+    }
+    return this.#newest;
+  }
+}
+
+function timedOut(): DOMException {
+  return new DOMException("the timeout of the request has passed", "TimeoutError");
+}

@@ -1,0 +1,82 @@
+/** What a server reads ahead for a consumer that catches up. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { batchEndOffset, encodeBatch } from "../../src/base/index.ts";
+import { ClusterClient } from "../../src/client/index.ts";
+import { KAFKA_ERROR } from "../../src/kafka/errors.ts";
+import {
+  CREATE_TOPICS,
+  DELETE_RECORDS,
+  DELETE_TOPICS,
+  FETCH,
+  PRODUCE,
+} from "../../src/kafka/messages/index.ts";
+import { processRoom } from "../../src/kafka/request-memory.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+import { startServer } from "../support/server.ts";
+
+const room = processRoom();
+/** More than the log keeps in memory. */
+const BATCHES = 24;
+const VALUE_BYTES = 900_000;
+const timeoutMs = 30_000;
+
+async function until(holds: () => boolean): Promise<void> {
+  const patience = AbortSignal.timeout(timeoutMs);
+  while (!holds()) await nextTurn(undefined, { signal: patience });
+}
+
+test("a consumer gets every batch, and none that was removed after it was read ahead", async (t) => {
+  const agent = await startServer(t, { kafkaPort: "auto" });
+  using client = await KafkaClient.open(agent.kafkaAddress ?? "");
+  await using operator = new ClusterClient(agent.rpcAddress);
+  const topics = [{ name: "t", numPartitions: 1, replicationFactor: -1 }];
+  await client.ask(CREATE_TOPICS, 4, { topics, timeoutMs });
+  const valueAt = (offset: number): Buffer => Buffer.alloc(VALUE_BYTES, `<${offset}>`);
+  for (let offset = 0; offset < BATCHES; offset++) {
+    const records = encodeBatch([{ value: valueAt(offset) }], { nowMs: Date.now() });
+    const topicData = [{ name: "t", partitionData: [{ index: 0, records }] }];
+    await client.ask(PRODUCE, 9, { acks: -1, timeoutMs, topicData });
+  }
+  const fetch = async (fetchOffset: number, by = client) => {
+    const partitions = [{ partition: 0, fetchOffset, partitionMaxBytes: 2 ** 20 }];
+    const { responses } = await by.ask(FETCH, 12, { topics: [{ topic: "t", partitions }] });
+    const { errorCode, records } = responses[0]?.partitions[0] ?? assert.fail("no partition");
+    return { errorCode, records: Buffer.from(records ?? []) };
+  };
+  /** Resolves when the batch at the offset is read ahead. A running read holds more. */
+  const approach = async (offset: number, by = client): Promise<void> => {
+    await fetch(offset - 2, by);
+    await fetch(offset - 1, by);
+    await until(() => room.aheadBytes > VALUE_BYTES && room.aheadBytes < 4 * VALUE_BYTES);
+  };
+
+  for (let offset = 0; offset < BATCHES; offset++) {
+    const { records } = await fetch(offset);
+    assert.equal(batchEndOffset(records), offset + 1);
+    assert.ok(records.includes(valueAt(offset)));
+  }
+  await until(() => room.aheadBytes === 0);
+
+  {
+    using leaving = await KafkaClient.open(agent.kafkaAddress ?? "");
+    await approach(2, leaving);
+  }
+  await until(() => room.aheadBytes === 0);
+
+  await approach(2);
+  await operator.ask("EraseRecords", { log: "t", partition: 0, from: 2, to: 3 });
+  assert.equal((await fetch(2)).records.includes("<2>"), false);
+
+  await approach(6);
+  const partitions = [{ partitionIndex: 0, offset: 7 }];
+  await client.ask(DELETE_RECORDS, 1, { topics: [{ name: "t", partitions }], timeoutMs });
+  assert.equal((await fetch(6)).errorCode, KAFKA_ERROR.offsetOutOfRange);
+
+  await approach(9);
+  await client.ask(DELETE_TOPICS, 4, { topicNames: ["t"], timeoutMs });
+  await client.ask(CREATE_TOPICS, 4, { topics, timeoutMs });
+  assert.equal((await fetch(9)).errorCode, KAFKA_ERROR.offsetOutOfRange);
+  assert.equal(room.aheadBytes, 0);
+});
