@@ -31,10 +31,12 @@ public final class KafkaDriver {
   private static final long CONNECT_PAUSE_MS = 2;
 
   private static final byte[][] POOL = new byte[VALUES][];
+  private static final byte[][] LINES = new byte[VALUES][];
   private static final Map<String, KafkaProducer<byte[], byte[]>> producers = new HashMap<>();
 
   public static void main(String[] args) throws IOException {
     for (int n = 0; n < VALUES; n++) POOL[n] = value(n);
+    for (int n = 0; n < VALUES; n++) LINES[n] = asLine(POOL[n]);
     BufferedReader commands = new BufferedReader(new InputStreamReader(System.in));
     for (String line = commands.readLine(); line != null; line = commands.readLine()) {
       String answer;
@@ -54,13 +56,14 @@ public final class KafkaDriver {
     String topic = words[2];
     switch (words[0]) {
       case "create":
-        return create(address, topic, words[3], words[4]);
+        return create(address, topic, Boolean.parseBoolean(words[3]));
       case "produce":
         return produce(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
       case "read":
-        return read(address, topic, Integer.parseInt(words[3]), false);
+        return read(address, topic, Integer.parseInt(words[3]), null);
       case "check":
-        return read(address, topic, Integer.parseInt(words[3]), true);
+        byte[][] values = Boolean.parseBoolean(words[4]) ? LINES : POOL;
+        return read(address, topic, Integer.parseInt(words[3]), values);
       case "first":
         return first(address, topic);
       default:
@@ -68,10 +71,10 @@ public final class KafkaDriver {
     }
   }
 
-  private static String create(String address, String topic, String setting, String value)
-      throws Exception {
+  private static String create(String address, String topic, boolean isSynced) throws Exception {
     try (Admin admin = Admin.create(Map.of("bootstrap.servers", address))) {
-      NewTopic created = new NewTopic(topic, 1, (short) 1).configs(Map.of(setting, value));
+      NewTopic created = new NewTopic(topic, 1, (short) 1);
+      if (isSynced) created.configs(Map.of("flush.messages", "1"));
       admin.createTopics(List.of(created)).all().get();
       return topic;
     }
@@ -97,8 +100,11 @@ public final class KafkaDriver {
     return Double.toString(seconds);
   }
 
-  /** Reads from the start of the topic. Returns the seconds until `count` records are received. */
-  private static String read(String address, String topic, int count, boolean isChecked) {
+  /**
+   * Reads from the start of the topic. Returns the seconds until `count` records are received.
+   * Compares them with `values`, unless that is null.
+   */
+  private static String read(String address, String topic, int count, byte[][] values) {
     Map<String, Object> settings = Map.of(
         "bootstrap.servers", address,
         "enable.auto.commit", false,
@@ -114,7 +120,7 @@ public final class KafkaDriver {
         var records = consumer.poll(SILENT_MAX);
         if (records.isEmpty()) throw new IllegalStateException("only " + received + " records");
         for (ConsumerRecord<byte[], byte[]> record : records) {
-          if (isChecked) check(record, received);
+          if (values != null) check(record, received, values);
           received++;
         }
       }
@@ -122,8 +128,8 @@ public final class KafkaDriver {
     }
   }
 
-  private static void check(ConsumerRecord<byte[], byte[]> record, int expected) {
-    boolean isEqual = java.util.Arrays.equals(record.value(), POOL[expected % VALUES]);
+  private static void check(ConsumerRecord<byte[], byte[]> record, int expected, byte[][] values) {
+    boolean isEqual = java.util.Arrays.equals(record.value(), values[expected % VALUES]);
     if (record.offset() == expected && isEqual) return;
     throw new IllegalStateException("offset " + record.offset() + " is not record " + expected);
   }
@@ -157,6 +163,13 @@ public final class KafkaDriver {
         "acks", "all",
         "key.serializer", ByteArraySerializer.class,
         "value.serializer", ByteArraySerializer.class));
+  }
+
+  /** A value as `kafka-kcat.ts` sends it. */
+  private static byte[] asLine(byte[] value) {
+    byte[] line = value.clone();
+    for (int at = 0; at < line.length; at++) if (line[at] == '\n') line[at] = ' ';
+    return line;
   }
 
   /** The same bytes as `valueOf` in `values.ts`. */

@@ -47,6 +47,9 @@ export class KafkaSetup {
       `controller.quorum.voters=1@${controller}`,
       "controller.listener.names=CONTROLLER",
       `listeners=PLAINTEXT://${address},CONTROLLER://${controller}`,
+      // Without these, a single server has no consumer groups, and a new group waits for 3 s.
+      "offsets.topic.replication.factor=1",
+      "group.initial.rebalance.delay.ms=0",
       `log.dirs=${join(folder, "data")}`,
     ];
     writeFileSync(file, `${settings.join("\n")}\n`);
@@ -82,9 +85,9 @@ export class KafkaDriver implements AsyncDisposable {
     return new KafkaDriver(child, lines[Symbol.asyncIterator]());
   }
 
-  /** Creates a topic with one partition and one setting. */
-  async create(address: string, topic: string, setting: string, value: string): Promise<void> {
-    await this.#call("create", address, topic, setting, value);
+  /** Creates a topic with one partition. `isSynced`: Kafka fsyncs each append to it. */
+  async create(address: string, topic: string, isSynced: boolean): Promise<void> {
+    await this.#call("create", address, topic, String(isSynced));
   }
 
   /** Appends the values from `from` to `to`. Returns the records per second. */
@@ -97,9 +100,9 @@ export class KafkaDriver implements AsyncDisposable {
     return count / Number(await this.#call("read", address, topic, count));
   }
 
-  /** Compares the first records of the topic with the values that were sent. */
-  async check(address: string, topic: string, count: number): Promise<void> {
-    await this.#call("check", address, topic, count);
+  /** Compares the first records of the topic with the values that were sent, or with kcat's lines. */
+  async check(address: string, topic: string, count: number, areLines: boolean): Promise<void> {
+    await this.#call("check", address, topic, count, String(areLines));
   }
 
   /** Resolves when a server that is starting has acknowledged one record. */

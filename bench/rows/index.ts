@@ -100,9 +100,9 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     minutesMax: 8,
   },
   kafka: {
-    title: "Kafka's Java client with our server, against Apache Kafka, where it was fetched",
+    title: "Kafka's Java client, kcat and kafkajs, against Apache Kafka, where it was fetched",
     load: () => import("./kafka/kafka.ts"),
-    minutesMax: 8,
+    minutesMax: 15,
   },
   "kafka-start": {
     title: "the start and memory of our server, against Apache Kafka; a test server with kafkajs",

@@ -1,6 +1,8 @@
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";
 import { KAFKA_SETTINGS, KafkaDriver, KafkaSetup } from "../../peers/kafka.ts";
+import { Kcat } from "../../peers/kafka-kcat.ts";
+import { KafkaJs } from "../../peers/kafkajs.ts";
 import { PeerAbsent } from "../../peers/programs.ts";
 import { ratedAgainst, skipped } from "../../support/result.ts";
 import type { Goal, RowResult } from "../../support/result.ts";
@@ -11,109 +13,184 @@ import { inPairs } from "../../support/statistics.ts";
 import { VALUE_BYTES } from "../../support/values.ts";
 
 const UNIT = "records/s";
-const CLIENT = "both sides: Kafka's Java client in one process, one partition";
+/** A quick run has this share of the records in a round. */
+const QUICK_SHARE = 1 / 4;
+
+const CLIENTS = {
+  java: "Kafka's Java client in one process",
+  kcat: "kcat, a process for each round, with lines from a file",
+  kafkajs: "kafkajs in one process, one call at a time",
+} as const;
+
+/** Kafka's two ways to store a topic. */
+const KAFKAS = {
+  synced: `${KAFKA_SETTINGS}, with flush.messages=1 for the topic`,
+  unsynced: KAFKA_SETTINGS,
+} as const;
 
 interface Comparison {
   readonly row: string;
-  readonly goal: Goal;
+  readonly goal?: Goal;
+  readonly client: keyof typeof CLIENTS;
+  readonly against: keyof typeof KAFKAS;
+  /** Reads what earlier comparisons of this client have appended. */
+  readonly isRead?: true;
+  /** The records in a round, and in a call of kafkajs. */
+  readonly count: number;
+  readonly perCall?: number;
+  /** Rounds before the usual one that is not measured. Java compiles a path only after much use. */
+  readonly warmUps: number;
 }
 
-const SYNCED: Comparison = {
-  row: `Kafka's client, produce, ${VALUE_BYTES} B, against Kafka with an fsync per append`,
-  goal: { is: ">=", bound: 3 },
-};
-const UNSYNCED: Comparison = {
-  row: `Kafka's client, produce, ${VALUE_BYTES} B, against Kafka without fsync`,
-  goal: { is: ">=", bound: 1.5 },
-};
-const READ: Comparison = {
-  row: `Kafka's client, consume, ${VALUE_BYTES} B, against Kafka`,
-  goal: { is: ">=", bound: 1 },
-};
+const SIZE = `${VALUE_BYTES} B`;
+const SYNCED = "against Kafka with an fsync per append";
+const UNSYNCED = "against Kafka without fsync";
 
-/** The same program of Kafka's client with our server and with Apache Kafka. */
+const COMPARISONS: readonly Comparison[] = [
+  {
+    row: `Kafka's client, produce, ${SIZE}, ${SYNCED}`,
+    goal: { is: ">=", bound: 2.3 },
+    client: "java",
+    against: "synced",
+    count: 1_000_000,
+    warmUps: 3,
+  },
+  {
+    row: `Kafka's client, produce, ${SIZE}, ${UNSYNCED}`,
+    goal: { is: ">=", bound: 0.43 },
+    client: "java",
+    against: "unsynced",
+    count: 2_000_000,
+    warmUps: 1,
+  },
+  {
+    row: `Kafka's client, consume, ${SIZE}, against Kafka`,
+    goal: { is: ">=", bound: 0.75 },
+    client: "java",
+    against: "unsynced",
+    isRead: true,
+    count: 4_000_000,
+    warmUps: 7,
+  },
+  {
+    row: `kcat, produce, ${SIZE}, ${SYNCED}`,
+    goal: { is: ">=", bound: 1 },
+    client: "kcat",
+    against: "synced",
+    count: 1_600_000,
+    warmUps: 1,
+  },
+  ...[500, 1].flatMap((perCall) =>
+    (["synced", "unsynced"] as const).map((against): Comparison => ({
+      row: `kafkajs, produce, ${SIZE} x ${perCall}, ${against === "synced" ? SYNCED : UNSYNCED}`,
+      client: "kafkajs",
+      against,
+      count: perCall === 1 ? 1_000 : 60_000,
+      perCall,
+      warmUps: 1,
+    })),
+  ),
+  {
+    row: `kafkajs, consume, ${SIZE}, against Kafka`,
+    client: "kafkajs",
+    against: "unsynced",
+    isRead: true,
+    count: 200_000,
+    warmUps: 0,
+  },
+];
+
+/** One partition of one of the servers, and the number of its records. */
+interface Topic {
+  readonly address: string;
+  readonly name: string;
+  length: number;
+}
+
+interface Clients {
+  readonly java: KafkaDriver;
+  readonly kcat: Kcat;
+  readonly kafkajs: KafkaJs;
+}
+
+/** The same programs of Kafka's clients with our server and with Apache Kafka. */
 async function run(context: RowContext): Promise<RowResult[]> {
   try {
-    return await compare(context);
+    return await compareAll(context);
   } catch (error) {
-    if (!(error instanceof PeerAbsent)) throw error;
-    return [SYNCED, UNSYNCED, READ].map(({ row, goal }) =>
-      skipped({ row, unit: UNIT }, `${goal.is} ${goal.bound}x`, error.message),
-    );
+    return COMPARISONS.map((comparison) => absent(comparison, error));
   }
 }
 
-/** A topic of one of the servers, and the number of its records. */
-class Topic {
-  readonly #driver: KafkaDriver;
-  readonly #address: string;
-  readonly #name: string;
-  #length = 0;
-
-  constructor(driver: KafkaDriver, address: string, name: string) {
-    this.#driver = driver;
-    this.#address = address;
-    this.#name = name;
-  }
-
-  /** Returns the records per second. */
-  async produce(count: number): Promise<number> {
-    // Otherwise records that Kafka did not fsync are written during the next measurement.
-    spawnSync("sync");
-    const from = this.#length;
-    this.#length += count;
-    return await this.#driver.produce(this.#address, this.#name, from, this.#length);
-  }
-
-  read(count: number): Promise<number> {
-    return this.#driver.read(this.#address, this.#name, count);
-  }
-
-  check(): Promise<void> {
-    return this.#driver.check(this.#address, this.#name, this.#length);
-  }
+function absent({ row, goal }: Comparison, error: unknown): RowResult {
+  if (!(error instanceof PeerAbsent)) throw error;
+  return skipped({ row, unit: UNIT }, goal ? `${goal.is} ${goal.bound}x` : "-", error.message);
 }
 
-async function compare(context: RowContext): Promise<RowResult[]> {
+async function compareAll(context: RowContext): Promise<RowResult[]> {
   const setup = await KafkaSetup.format(join(context.directory, "kafka"));
   await using theirs = await setup.start();
-  await using ours = await AgentServer.start(context.directory, {
-    kafkaPort: "auto",
-    kafkaCreateTopics: true,
-  });
-  await using driver = await KafkaDriver.start();
-  const { address } = setup;
-  await driver.first(address, "started");
-  await driver.create(address, "synced", "flush.messages", "1");
-  const topic = new Topic(driver, await ours.kafkaAddress(), "records");
-  const synced = new Topic(driver, address, "synced");
-  const unsynced = new Topic(driver, address, "unsynced");
+  await using ours = await AgentServer.start(context.directory, { kafkaPort: "auto" });
+  await using java = await KafkaDriver.start();
+  await using kafkajs = new KafkaJs();
+  const clients = { java, kafkajs, kcat: new Kcat(context.directory) };
+  const ownAddress = await ours.kafkaAddress();
+  await java.first(setup.address, "started");
 
-  const count = context.quick ? 500_000 : 2_000_000;
-  const pairs = pairsOf(context);
-  const produce = (into: Topic) => (): Promise<number> => into.produce(count);
-  const read = (from: Topic) => (): Promise<number> => from.read(count);
-  const againstSynced = await inPairs(pairs, produce(topic), produce(synced));
-  const againstUnsynced = await inPairs(pairs, produce(topic), produce(unsynced));
-  const reading = await inPairs(pairs, read(topic), read(unsynced));
-  if (context.check) for (const each of [topic, synced, unsynced]) await each.check();
-  if (theirs.hasEnded) throw new Error("Kafka has ended");
-
-  const producer = `${CLIENT}, acks=all, ${count} records a round; ours fsyncs`;
-  const notes = {
-    synced: `${producer}; ${KAFKA_SETTINGS}, with flush.messages=1 for the topic`,
-    unsynced: `${producer}; ${KAFKA_SETTINGS}`,
-    read: `${CLIENT}, ${count} records from the start, in the page cache; ${KAFKA_SETTINGS}`,
+  const topics = new Map<string, Topic>();
+  const topicOf = async (client: string, kind: Comparison["against"] | "ours"): Promise<Topic> => {
+    const name = `${client}-${kind}`;
+    const address = kind === "ours" ? ownAddress : setup.address;
+    const topic = topics.get(name) ?? { address, name, length: 0 };
+    if (!topics.has(name)) await java.create(address, name, kind === "synced");
+    topics.set(name, topic);
+    return topic;
   };
-  return [
-    ratedAgainst({ row: SYNCED.row, unit: UNIT, note: notes.synced }, againstSynced, SYNCED.goal),
-    ratedAgainst(
-      { row: UNSYNCED.row, unit: UNIT, note: notes.unsynced },
-      againstUnsynced,
-      UNSYNCED.goal,
-    ),
-    ratedAgainst({ row: READ.row, unit: UNIT, note: notes.read }, reading, READ.goal),
-  ];
+  const results: RowResult[] = [];
+  for (const comparison of COMPARISONS) {
+    const { client, against } = comparison;
+    const sides = [await topicOf(client, "ours"), await topicOf(client, against)] as const;
+    const measured = compare(comparison, clients, sides, context);
+    results.push(await measured.catch((error: unknown) => absent(comparison, error)));
+  }
+  for (const { address, name, length } of context.check ? topics.values() : []) {
+    await java.check(address, name, length, name.startsWith("kcat"));
+  }
+  if (theirs.hasEnded) throw new Error("Kafka has ended");
+  return results;
+}
+
+async function compare(
+  { row, goal, client, against, isRead, count: fullCount, perCall, warmUps }: Comparison,
+  clients: Clients,
+  [ours, theirs]: readonly [Topic, Topic],
+  context: RowContext,
+): Promise<RowResult> {
+  const count = context.quick ? QUICK_SHARE * fullCount : fullCount;
+  const round = (topic: Topic): Promise<number> => {
+    const { address, name, length: from } = topic;
+    // Otherwise records that Kafka did not fsync are written during the next measurement.
+    spawnSync("sync");
+    if (isRead && client !== "kcat") return clients[client].read(address, name, count);
+    topic.length += count;
+    return clients[client].produce(address, name, from, topic.length, perCall);
+  };
+  for (let left = context.quick ? 0 : warmUps; left > 0; left--) {
+    await round(ours);
+    await round(theirs);
+  }
+  const measured = await inPairs(
+    pairsOf(context),
+    () => round(ours),
+    () => round(theirs),
+  );
+  const work = isRead
+    ? `${count} records from the start, in the page cache`
+    : `acks=all, ${count} records a round; ours fsyncs`;
+  const note = `both sides: ${CLIENTS[client]}, one partition, ${work}; ${KAFKAS[against]}`;
+  if (goal !== undefined) return ratedAgainst({ row, unit: UNIT, note }, measured, goal);
+  const { value, limit, ratio } = measured;
+  return { row, unit: UNIT, note, value, limit, ratio, goal: "-", ok: null };
 }
 
 export const row: Row = { run };

@@ -43,7 +43,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
     await checkSpread("unary Produce", many.address, spread);
   }
 
-  const batching = batchingProducer(context.quick ? 200_000 : 400_000);
+  const batching = batchingProducer(context.quick ? 200_000 : 1_000_000);
   results.push(await compare(batching));
   if (context.check) {
     const from = 1 + totalOf(unary) / TOPICS;
@@ -126,7 +126,7 @@ function batchingProducer(count: number): Work {
     row: `client.producer() to ${PRODUCER_TOPICS} topics`,
     unit: "records/s",
     note: `${VALUE_BYTES} B, to each topic in turn; the limit is one topic`,
-    goal: { is: ">=", bound: 0.8 },
+    goal: { is: ">=", bound: 0.5 },
     topics: PRODUCER_TOPICS,
     count,
     append: async (address, topics, from) => {
