@@ -1,6 +1,7 @@
 /** Codecs of ProduceBatches and ConsumeBatches. The batches are not decoded. */
 import { ProglogError } from "../base/index.ts";
 import type { AppendAnswer } from "../base/index.ts";
+import * as limits from "./limits.ts";
 import {
   lengthDelimitedSize,
   ProtoReader,
@@ -18,6 +19,10 @@ import {
 } from "./target-fields.ts";
 import type { RequestedTarget } from "./target-fields.ts";
 
+/** In requests and in responses. */
+const SEVERAL_FIELD = 30;
+const ACCEPTS_SEVERAL_FIELD = 31;
+
 export interface ProduceBatchRequest extends RequestedTarget {
   /** A view of the message. */
   readonly batch: Uint8Array;
@@ -33,6 +38,7 @@ export function decodeProduceBatchRequest(bytes: Uint8Array): ProduceBatchReques
   while (reader.next()) {
     if (reader.field === 1) batch = reader.bytes();
     else if (reader.field === 11) expectedOffset = reader.safeUint64("expected_offset");
+    else if (reader.field === SEVERAL_FIELD) throw misplacedSeveral();
     else if (!readTarget(reader, target)) reader.skip();
   }
   if (batch === undefined) {
@@ -71,6 +77,61 @@ export function encodeProduceBatchHead(
   return writer.finish();
 }
 
+/** One message of ProduceBatches with several requests, or with several responses. */
+export function encodeSeveral(messages: readonly Uint8Array[]): Buffer {
+  return repeated(messages, SEVERAL_FIELD);
+}
+
+/**
+ * The requests in a message of `encodeSeveral`, as views; undefined for a single request. Throws
+ * `INVALID_ARGUMENT`.
+ */
+export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined {
+  const reader = new ProtoReader(message);
+  if (!reader.next() || reader.field !== SEVERAL_FIELD) return undefined;
+  const requests: Buffer[] = [];
+  do {
+    if (reader.field !== SEVERAL_FIELD) throw misplacedSeveral();
+    if (requests.push(reader.bytes() as Buffer) > limits.severalBatchesMax) {
+      const text = `a message has more than ${limits.severalBatchesMax} requests`;
+      throw new ProglogError("INVALID_ARGUMENT", text);
+    }
+  } while (reader.next());
+  return requests;
+}
+
+function misplacedSeveral(): ProglogError {
+  const text = '"several" must be the only field of a whole message of ProduceBatches';
+  return new ProglogError("INVALID_ARGUMENT", text);
+}
+
+/** The same response with `accepts_several`. */
+export function acceptingSeveral(response: Buffer): Buffer {
+  const writer = new ProtoWriter(response.length + varintFieldSize(ACCEPTS_SEVERAL_FIELD, 1));
+  writer.raw(response);
+  writer.varintField(ACCEPTS_SEVERAL_FIELD, 1);
+  return writer.finish();
+}
+
+/** A message from the server of ProduceBatches. */
+export interface BatchAnswers {
+  readonly answers: readonly BatchAnswer[];
+  readonly acceptsSeveral: boolean;
+}
+
+export function decodeBatchAnswers(bytes: Uint8Array): BatchAnswers {
+  const answers: BatchAnswer[] = [];
+  let acceptsSeveral = false;
+  const reader = new ProtoReader(bytes);
+  while (reader.next()) {
+    if (reader.field === SEVERAL_FIELD) answers.push(decodeProduceBatchResponse(reader.bytes()));
+    else if (reader.field === ACCEPTS_SEVERAL_FIELD) acceptsSeveral = reader.bool();
+    else reader.skip();
+  }
+  if (answers.length === 0) answers.push(decodeProduceBatchResponse(bytes));
+  return { answers, acceptsSeveral };
+}
+
 /** The requests in a ProduceAllRequest; batches are views. Throws `INVALID_ARGUMENT`. */
 export function decodeProduceAllRequest(bytes: Uint8Array): ProduceBatchRequest[] {
   const requests: ProduceBatchRequest[] = [];
@@ -100,11 +161,11 @@ export function decodeProduceAllResponse(bytes: Uint8Array): BatchAnswer[] {
   return answers;
 }
 
-/** Messages in the repeated field 1. */
-function repeated(messages: readonly Uint8Array[]): Buffer {
-  const size = messages.reduce((sum, { length }) => sum + lengthDelimitedSize(1, length), 0);
+/** Messages in a repeated field. */
+function repeated(messages: readonly Uint8Array[], field = 1): Buffer {
+  const size = messages.reduce((sum, { length }) => sum + lengthDelimitedSize(field, length), 0);
   const writer = new ProtoWriter(size);
-  for (const message of messages) writer.bytesField(1, message);
+  for (const message of messages) writer.bytesField(field, message);
   return writer.finish();
 }
 
@@ -143,8 +204,9 @@ export function decodeProduceBatchResponse(bytes: Uint8Array): BatchAnswer {
     else if (reader.field === TOPIC_EPOCH_FIELD) topicEpoch = reader.safeUint64("topic_epoch");
     else reader.skip();
   }
-  const answer = { baseOffset, recordCount, term, duplicate };
-  return topicEpoch === undefined ? answer : { ...answer, topicEpoch };
+  return topicEpoch === undefined
+    ? { baseOffset, recordCount, term, duplicate }
+    : { baseOffset, recordCount, term, duplicate, topicEpoch };
 }
 
 export interface ConsumeBatchResponse {

@@ -123,6 +123,8 @@ export const smallInflatedBytesMax: number = 2 * MiB;
 
 /** Batches remembered per producer, which is also the maximum number of unanswered ones. */
 export const producerBatchesMax = 5;
+/** The requests in one message of ProduceBatches. */
+export const severalBatchesMax = 512;
 /** The name of a producer. */
 export const producerNameBytesMax = 256;
 

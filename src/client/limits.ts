@@ -85,6 +85,14 @@ export const tlsHangUpsMin = 2;
 
 /** Unanswered batches of a client's producer that writes to many topics. */
 export const producerBatchesSentMax = 512;
+/** Small batches share a message up to this size, without compression. */
+export const producerMessageBytesMax: number = 256 * KiB;
+/** The buffers that a producer keeps for the records of its next batches. */
+export const producerSpareBytesMax: number = 8 * MiB;
+/** While this share of the buffer is in flight, the batches of several partitions go on growing. */
+export const producerSealedShare: number = 1 / 4;
+/** A batch that is due stops growing when the producer has sent this many times its buffer without it. */
+export const producerTurnoversMax = 2;
 /** Records that a producer of a whole topic accepts before it knows the number of partitions. */
 export const producerUnplacedRecordsMax = 10_000;
 /** Batches that a producer compresses at once. Node's thread pool has four threads for all work. */

@@ -99,6 +99,10 @@ export class ProduceCall {
     return this.#state === "closed";
   }
 
+  get isReading(): boolean {
+    return this.isOpen && this.#isReading;
+  }
+
   get unanswered(): number {
     return this.#unanswered;
   }
@@ -115,9 +119,14 @@ export class ProduceCall {
     this.#options.inFlight.release(bytes);
   }
 
-  /** Sends the answer to a message of so many bytes. */
-  answer(bytes: number, answer: Buffer): void {
-    this.#unanswered -= 1;
+  /** Makes a message the next one to be read. Reading must have paused. */
+  putBack(message: Buffer): void {
+    this.#call.unshift(message);
+  }
+
+  /** Sends the answer to `count` messages of so many bytes. */
+  answer(bytes: number, answer: Buffer, count = 1): void {
+    this.#unanswered -= count;
     this.#unansweredBytes -= bytes;
     if (!this.#call.write(answer)) this.#peerReads = false;
   }

@@ -1,5 +1,6 @@
+import { acceptingSeveral, encodeSeveral, splitProduceBatchRequest } from "../api/index.ts";
 import type { AppendAnswer, ProglogError } from "../base/index.ts";
-import { failureOf } from "../service/index.ts";
+import { failureOf, refusalOf } from "../service/index.ts";
 import { ProduceCall } from "./produce-call.ts";
 import type { DuplexCall, ProduceCallOptions } from "./produce-call.ts";
 import type { AppendMethod } from "./produce.ts";
@@ -24,6 +25,8 @@ interface Slot {
  * have an outcome, because only then is it known whether anything after the last answer is in the
  * log. It ends with the error of the first unanswered request. `notAppended` is set if that request
  * and all later ones were rejected.
+ *
+ * Requests that share a message are treated exactly like those that do not.
  */
 export class ProduceStream {
   readonly #call: ProduceCall;
@@ -32,12 +35,16 @@ export class ProduceStream {
   #first: Slot | undefined;
   #last: Slot | undefined;
   #unsettled = 0;
+  #hasAnswered = false;
+  /** The client has sent several requests in a message, so it can read several answers in one. */
+  #joinsAnswers = false;
+  #willAnswer = false;
 
   constructor(call: DuplexCall, options: ProduceStreamOptions) {
     this.#appends = options.appends;
     this.#call = new ProduceCall(call, options, {
       stream: { inflatedBytes: 0 },
-      onMessage: (request) => this.#receive(request),
+      onMessage: (message) => this.#split(message),
       onEnd: () => this.#answer(),
       onClose: () => {
         this.#first = undefined;
@@ -50,6 +57,29 @@ export class ProduceStream {
   /** Stops proposing requests. Proposed ones are still answered. */
   stop(error: ProglogError): void {
     if (this.#call.isOpen) this.#refuse(error, 0);
+  }
+
+  #split(message: Buffer): void {
+    let requests: Buffer[] | undefined;
+    try {
+      if (this.#appends.hasSeveral === true) requests = splitProduceBatchRequest(message);
+    } catch (caught) {
+      this.#refuse(refusalOf(caught), message.length);
+      return;
+    }
+    if (requests === undefined) {
+      this.#receive(message);
+      return;
+    }
+    this.#joinsAnswers = true;
+    for (const request of requests) {
+      this.#receive(request);
+      if (this.#call.isReading) continue;
+      // The stream is at a limit. What follows a request is a message of the same kind.
+      const rest = message.subarray(request.byteOffset + request.length - message.byteOffset);
+      if (this.#call.isOpen && rest.length > 0) this.#call.putBack(rest);
+      return;
+    }
   }
 
   #receive(request: Buffer): void {
@@ -96,20 +126,46 @@ export class ProduceStream {
   #settle(slot: Slot): void {
     this.#unsettled -= 1;
     this.#call.release(slot.bytes);
-    if (slot === this.#first || this.#unsettled === 0) this.#answer();
+    if (slot !== this.#first && this.#unsettled > 0) return;
+    if (this.#joinsAnswers) this.#answerSoon();
+    else this.#answer();
+  }
+
+  /** Answers after all requests of the same commit have their outcome. */
+  #answerSoon(): void {
+    if (this.#willAnswer) return;
+    this.#willAnswer = true;
+    process.nextTick(() => {
+      this.#willAnswer = false;
+      this.#answer();
+    });
   }
 
   /** Sends the answers that are next in order. Ends the stream if all requests have an outcome. */
   #answer(): void {
     if (this.#call.isClosed) return;
+    const joined: Buffer[] = [];
+    let joinedBytes = 0;
     while (this.#first?.answer !== undefined) {
       const { answer, bytes, next } = this.#first;
       this.#first = next;
       if (next === undefined) this.#last = undefined;
-      this.#call.answer(bytes, this.#appends.encode(answer));
+      if (this.#joinsAnswers) {
+        joined.push(this.#appends.encode(answer));
+        joinedBytes += bytes;
+      } else {
+        this.#send(bytes, this.#appends.encode(answer), 1);
+      }
     }
+    if (joined.length > 0) this.#send(joinedBytes, encodeSeveral(joined), joined.length);
     if (this.#call.isOpen) this.#call.readOrHold();
     else if (this.#unsettled === 0) this.#end();
+  }
+
+  #send(requestBytes: number, message: Buffer, count: number): void {
+    const isOffer = this.#appends.hasSeveral === true && !this.#hasAnswered;
+    this.#hasAnswered = true;
+    this.#call.answer(requestBytes, isOffer ? acceptingSeveral(message) : message, count);
   }
 
   #end(): void {

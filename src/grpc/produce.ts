@@ -30,6 +30,8 @@ export interface AppendMethod {
    */
   propose(request: Buffer, caller: AppendCaller): Promise<AppendAnswer>;
   encode(answer: AppendAnswer): Buffer;
+  /** Whether a message of a stream can have `several` requests or answers. */
+  readonly hasSeveral?: boolean;
 }
 
 export function recordAppends(topics: Topics): AppendMethod {
@@ -75,6 +77,7 @@ export function batchAppends(topics: Topics): AppendMethod {
       return countingInflated(batch, stream, answer);
     },
     encode: encodeProduceBatchResponse,
+    hasSeveral: true,
   };
 }
 

@@ -61,6 +61,11 @@ export class BatchBuilder {
     return this.#at;
   }
 
+  /** The size of its buffer. */
+  get capacityBytes(): number {
+    return this.#bytes.length;
+  }
+
   get count(): number {
     return this.#count;
   }

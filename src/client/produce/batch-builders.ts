@@ -1,23 +1,29 @@
 import { BatchBuilder } from "../../base/index.ts";
-
-/** Unused builders that are kept for the next batches. */
-const SPARE_MAX = 64;
+import * as limits from "../limits.ts";
 
 /** Builders are reused, because each has a buffer. */
 export class Builders {
   readonly #bytesMax: number;
   readonly #spare: BatchBuilder[] = [];
+  #spareBytes = 0;
 
   constructor(bytesMax: number) {
     this.#bytesMax = bytesMax;
   }
 
   take(): BatchBuilder {
-    return this.#spare.pop() ?? new BatchBuilder({ bytesMax: this.#bytesMax });
+    const builder = this.#spare.pop();
+    if (builder === undefined) return new BatchBuilder({ bytesMax: this.#bytesMax });
+    this.#spareBytes -= builder.capacityBytes;
+    return builder;
   }
 
   /** Takes back a builder without records. */
   release(builder: BatchBuilder): void {
-    if (this.#spare.length < SPARE_MAX) this.#spare.push(builder);
+    const { capacityBytes } = builder;
+    if (capacityBytes === 0 || this.#spareBytes + capacityBytes > limits.producerSpareBytesMax)
+      return;
+    this.#spareBytes += capacityBytes;
+    this.#spare.push(builder);
   }
 }

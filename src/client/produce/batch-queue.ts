@@ -1,13 +1,9 @@
-import {
-  type BatchAnswer,
-  encodeProduceBatchHead,
-  partitionKey,
-  type RequestedTarget,
-} from "../../api/index.ts";
+import { type BatchAnswer, encodeProduceBatchHead, type RequestedTarget } from "../../api/index.ts";
 import {
   assert,
   type BatchBuilder,
   decodeBatch,
+  DEFAULT_TOPIC,
   Deque,
   partitionOfKey,
   type ProducerIdentity,
@@ -37,6 +33,12 @@ export interface BatchQueueOptions {
   readonly compressed: () => void;
 }
 
+/** A request, and its size without compression. */
+export interface Outgoing {
+  readonly message: Buffer;
+  readonly bufferBytes: number;
+}
+
 /**
  * The buffer of a producer, in the order of sending: batches in flight, sealed batches, and the open
  * batch of each partition, which takes records.
@@ -48,9 +50,10 @@ export interface BatchQueueOptions {
 export class BatchQueue {
   readonly #options: BatchQueueOptions;
   readonly #own: Lane;
-  readonly #ownKey: string;
-  /** The other partitions that this producer has written to. */
-  readonly #others = new Map<string, Lane>();
+  /** The partitions that this producer has written to, by topic and number. */
+  readonly #lanes = new Map<string, (Lane | undefined)[]>();
+  /** Their number, without its own. */
+  #othersCount = 0;
   /** The lanes of a whole topic, by partition. Empty while their number is unknown. */
   #partitions: Lane[] = [];
   /** Until then, its open batch has all records, and `#unplacedTargets` has their targets. */
@@ -63,6 +66,8 @@ export class BatchQueue {
   readonly #sealed = new Deque<PendingBatch>();
   #sealedBytes = 0;
   #sealedRecords = 0;
+  /** All batches sealed so far, in whole buffers. It is the clock by which open batches wait. */
+  #turnover = 0;
   /** The partitions with an open batch, in the order in which the batches were opened. */
   readonly #open = new Set<Lane>();
   #openBytes = 0;
@@ -86,7 +91,7 @@ export class BatchQueue {
     this.#options = options;
     this.#own = new Lane(options.target, options.isWholeTopic);
     if (options.isWholeTopic) this.#unplaced = new Lane(options.target, true);
-    this.#ownKey = partitionKey(options.target);
+    this.#enter(this.#own);
     this.#builders = new Builders(options.batchBytesMax);
     const { producerBufferBytesMax, producerBufferRecordsMax } = limits;
     this.#recordsMax =
@@ -192,7 +197,7 @@ export class BatchQueue {
   ): Sent | undefined {
     const lane = target === undefined ? this.#laneOfKey(record.key) : this.#laneOf(target);
     if (target?.create === true && lane.target.create !== true) {
-      lane.target = { ...lane.target, create: true };
+      lane.target = Object.assign({}, lane.target, { create: true });
     }
     if (!this.#add(lane, record, nowMs)) {
       if (!this.isStamping) return undefined;
@@ -220,7 +225,7 @@ export class BatchQueue {
   /** The record that was just added. */
   #lastIn(lane: Lane): Sent {
     if (lane.open === undefined) {
-      lane.open = new PendingBatch(lane);
+      lane.open = new PendingBatch(lane, this.#turnover);
       this.#open.add(lane);
     }
     return new Sent(lane.open, (lane.builder as BatchBuilder).count - 1);
@@ -237,34 +242,59 @@ export class BatchQueue {
   }
 
   #laneOf(target: RequestedTarget): Lane {
-    const key = partitionKey(target);
-    if (key === this.#ownKey) return this.#own;
-    let lane = this.#others.get(key);
+    let lane = this.#lanes.get(target.log || DEFAULT_TOPIC)?.[target.partition ?? 0];
     if (lane !== undefined) return lane;
-    if (this.#others.size >= limits.partitionsMax) {
+    if (this.#othersCount >= limits.partitionsMax) {
       const message = `a producer can write to ${limits.partitionsMax} partitions: open another producer`;
       throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
     }
     lane = new Lane(target, this.#options.isWholeTopic);
-    this.#others.set(key, lane);
+    this.#othersCount += 1;
+    this.#enter(lane);
     return lane;
   }
 
+  #enter(lane: Lane): void {
+    const { log, partition = 0 } = lane.target;
+    const lanes = this.#lanes.get(log || DEFAULT_TOPIC) ?? [];
+    lanes[partition] = lane;
+    this.#lanes.set(log || DEFAULT_TOPIC, lanes);
+  }
+
   /**
-   * The next message to send. Open batches are sealed only if they are due. Undefined also if too many
+   * The next batch to send. Open batches are sealed only if they are due. Undefined also if too many
    * batches for the same partition are unanswered, or if the next one is being compressed.
    */
-  take(isDue: boolean): Buffer | undefined {
-    if (this.#sentCount === this.#sealed.length && isDue) {
-      for (const lane of [...this.#open]) this.#seal(lane);
-    }
+  take(isDue: boolean): Outgoing | undefined {
+    if (isDue) this.#sealDue();
     const batch = this.#sealed.at(this.#sentCount);
     if (batch?.message === undefined || batch.lane.sentCount >= limits.producerBatchesMax)
       return undefined;
     this.#sentCount += 1;
     batch.lane.sentCount += 1;
     batch.openAttempts += 1;
-    return batch.message;
+    return batch as Outgoing;
+  }
+
+  /**
+   * Seals open batches, the oldest first. A batch costs as much as dozens of records, so the others go
+   * on growing while the server has enough to do. Full batches of busy partitions can cause that for
+   * ever, so the wait has a limit.
+   */
+  #sealDue(): void {
+    const areAllSent = this.#sentCount === this.#sealed.length;
+    for (const lane of this.#open) {
+      const share = this.#shareOf(this.#sealedBytes, this.#sealedRecords);
+      const isWanted = areAllSent && (this.#open.size === 1 || share < limits.producerSealedShare);
+      const waited = this.#turnover - (lane.open as PendingBatch).openedAt;
+      if (!isWanted && waited < limits.producerTurnoversMax) return;
+      this.#seal(lane);
+    }
+  }
+
+  /** The share of the buffer, by the limit that is nearer. */
+  #shareOf(bytes: number, records: number): number {
+    return Math.max(bytes / this.#options.bufferBytesMax, records / this.#recordsMax);
   }
 
   /** Settles the oldest batch that was sent, and returns where it went. */
@@ -387,6 +417,7 @@ export class BatchQueue {
     this.#sealed.push(batch);
     this.#sealedBytes += batch.bufferBytes;
     this.#sealedRecords += batch.recordCount;
+    this.#turnover += this.#shareOf(batch.bufferBytes, batch.recordCount);
     this.#open.delete(lane);
     this.#openBytes -= size;
     this.#openRecords -= batch.recordCount;
@@ -398,7 +429,7 @@ export class BatchQueue {
 
   #allocate(bytes: number): Buffer {
     // Thousands of small batches for many topics would need too much memory in such buffers.
-    const isSmall = this.#others.size > 0 && 4 * bytes < this.#spareBytes;
+    const isSmall = this.#othersCount > 0 && 4 * bytes < this.#spareBytes;
     if (bytes > this.#spareBytes || isSmall) return Buffer.allocUnsafeSlow(bytes);
     const spare = this.#spare.pop() ?? Buffer.allocUnsafeSlow(this.#spareBytes);
     return spare.subarray(0, bytes);
@@ -408,6 +439,6 @@ export class BatchQueue {
     if (typeof this.#stamping === "string") return undefined;
     const { sequence } = lane;
     lane.sequence = (sequence + recordCount) % SEQUENCES;
-    return { ...this.#stamping, sequence };
+    return { id: this.#stamping.id, epoch: this.#stamping.epoch, sequence };
   }
 }

@@ -1,9 +1,10 @@
 import type { ClientDuplexStream } from "@grpc/grpc-js";
 import {
   type BatchAnswer,
+  decodeBatchAnswers,
   decodeCreateProducerResponse,
-  decodeProduceBatchResponse,
   encodeCreateProducerRequest,
+  encodeSeveral,
   type RequestedTarget,
 } from "../../api/index.ts";
 import { type ProducerIdentity, ProglogError } from "../../base/index.ts";
@@ -50,6 +51,7 @@ const HALF_CLOSE_TIMEOUT_MS = 1_000;
  *
  * - At most `limits.producerBatchesMax` batches for each partition are in flight, and
  *   `limits.producerBatchesSentMax` in total. They are answered in order.
+ * - Small batches share a message, once the server of the stream has said that it accepts that.
  * - Idempotent: unanswered batches of a broken stream are sent again unchanged, and the server
  *   detects duplicates. Otherwise they fail, unless the server said that nothing was appended.
  */
@@ -64,6 +66,7 @@ export class Delivery {
   readonly #identityEvents: { readonly known: () => void; readonly failed: (error: Error) => void };
   #running: Promise<void> | undefined;
   #call: ClientDuplexStream<Buffer, Buffer> | undefined;
+  #acceptsSeveral = false;
   #isEnding = false;
   #isDue = false;
   /** `identified` was called: the producer needs its identity even if there is nothing to send. */
@@ -138,15 +141,22 @@ export class Delivery {
     this.#wake?.();
     const call = this.#call;
     if (call === undefined) return;
+    const bytesMax = this.#acceptsSeveral ? limits.producerMessageBytesMax : 0;
+    const together: Buffer[] = [];
+    let bytes = 0;
     while (this.#queue.sentCount < limits.producerBatchesSentMax) {
       if (this.#queue.sentCount === 0) this.#restartAnswerTimer();
-      const message = this.#queue.take(this.#isDue);
-      if (message === undefined) return;
+      const batch = this.#queue.take(this.#isDue);
+      if (batch === undefined) break;
       if (this.#queue.openCount === 0) this.#isDue = false;
-      // The number of batches in flight is limited, so the stream's own back-pressure can be
-      // ignored.
-      call.write(message);
+      if (bytes + batch.bufferBytes > bytesMax || together.length === limits.severalBatchesMax) {
+        write(call, together.splice(0));
+        bytes = 0;
+      }
+      together.push(batch.message);
+      bytes += batch.bufferBytes;
     }
+    write(call, together);
   }
 
   /** Ends the stream, and resolves when it is closed. All batches must be settled. */
@@ -250,6 +260,8 @@ export class Delivery {
     });
     const watch = this.#watch(call);
     this.#call = call;
+    // This stream may have reached an older server.
+    this.#acceptsSeveral = false;
     try {
       this.pump();
       await unlessAborted(Promise.race([ended, watch.overdue]), this.#stop.signal);
@@ -264,10 +276,10 @@ export class Delivery {
   }
 
   #answered(message: Buffer): void {
-    const answer = decodeAnswer(decodeProduceBatchResponse, message);
-    const target = this.#queue.answer(answer);
+    const { answers, acceptsSeveral } = decodeAnswer(decodeBatchAnswers, message);
+    this.#acceptsSeveral ||= acceptsSeveral;
+    for (const answer of answers) this.#events.answered(answer, this.#queue.answer(answer));
     this.#progressed();
-    this.#events.answered(answer, target);
     this.#events.room();
     this.pump();
   }
@@ -342,4 +354,10 @@ export class Delivery {
     const notAppended = this.#queue.failAll(error);
     this.#events.failed(withOutcome(error, notAppended), hadRecords);
   }
+}
+
+/** The number of batches in flight is limited, so the stream's own back-pressure can be ignored. */
+function write(call: ClientDuplexStream<Buffer, Buffer>, requests: readonly Buffer[]): void {
+  if (requests.length === 1) call.write(requests[0] as Buffer);
+  else if (requests.length > 1) call.write(encodeSeveral(requests));
 }

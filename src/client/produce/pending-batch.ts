@@ -56,6 +56,8 @@ export class PendingBatch {
   /** Its share of the producer's buffer: the size of the request without compression. */
   bufferBytes = 0;
   recordCount = 0;
+  /** The turnover of the producer's buffer when the batch got its first record. */
+  readonly openedAt: number;
   /** The batch was sent on more than one stream. */
   isSentAgain = false;
   /** The number of streams on which it was sent and that did not report its outcome. */
@@ -64,7 +66,8 @@ export class PendingBatch {
   #promise: Promise<Answer> | undefined;
   #settle: ((outcome: Outcome) => void) | undefined;
 
-  constructor(lane: Lane) {
+  constructor(lane: Lane, openedAt: number) {
+    this.openedAt = openedAt;
     this.lane = lane;
   }
 

@@ -45,6 +45,10 @@ export class FakeLogServer implements AsyncDisposable {
   readonly #stamped = new Map<string, api.BatchAnswer>();
   #nextSequence = 0;
   readonly #tails = new Set<() => void>();
+  /** Whether answers say so. Servers of 0.2.0 do not. */
+  acceptsSeveral = false;
+  /** The number of batches in each message of ProduceBatches. */
+  readonly batchMessages: number[] = [];
   readonly batches: Uint8Array[] = [];
   next = 0;
   /** The lowest offset of the log; earlier records are deleted. */
@@ -201,8 +205,12 @@ export class FakeLogServer implements AsyncDisposable {
     const stream = this.#count("ProduceBatches");
     this.open += 1;
     call.on("data", (message: Buffer) => {
-      const bytes = Uint8Array.from(api.decodeProduceBatchRequest(message).batch);
-      this.onBatch(this.#incoming(bytes, stream, call));
+      const requests = api.splitProduceBatchRequest(message) ?? [message];
+      this.batchMessages.push(requests.length);
+      for (const request of requests) {
+        const bytes = Uint8Array.from(api.decodeProduceBatchRequest(request).batch);
+        this.onBatch(this.#incoming(bytes, stream, call));
+      }
     });
     call.on("error", () => undefined);
     call.on("end", () => call.end());
@@ -237,7 +245,8 @@ export class FakeLogServer implements AsyncDisposable {
       },
       answer: () => {
         if (appended === undefined) throw new Error("answered before it was appended");
-        call.write(api.encodeProduceBatchResponse(appended));
+        const answer = api.encodeProduceBatchResponse(appended);
+        call.write(this.acceptsSeveral ? api.acceptingSeveral(answer) : answer);
       },
       fail: (error) => call.emit("error", api.toServiceError(error)),
     };
