@@ -18,7 +18,7 @@ export * from "./configuration.ts";
 export { crc32c } from "./records/crc32c.ts";
 export type * from "./consumer/consumer-types.ts";
 export { GroupConsumer } from "./consumer/group-consumer.ts";
-export { checkWholeTopic } from "./consumer/options.ts";
+export { checkConsumerName, checkWholeTopic } from "./consumer/options.ts";
 export {
   type HandlerSpan,
   keepAlive,

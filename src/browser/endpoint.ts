@@ -34,11 +34,15 @@ const NOT_CACHED = { cache: "no-store" };
 /** The server has used partition 0 of so many, because the request has named none. */
 const PARTITIONS_HEADER = "proglog-partitions";
 
+export function warn(text: string): void {
+  // eslint-disable-next-line no-console -- a page has no other place for a warning
+  console.warn(`proglog: ${text}`);
+}
+
 /** The requests to one server, and what all topics of a `connect()` share. */
 export class Endpoint {
   readonly attemptsMax: number;
-  // eslint-disable-next-line no-console -- a page has no other place for a warning
-  readonly warnings: Warnings = new Warnings((text) => console.warn(`proglog: ${text}`));
+  readonly warnings: Warnings = new Warnings(warn);
   readonly #base: string;
   readonly #fetch: typeof globalThis.fetch;
   readonly #credentials: BrowserOptions["credentials"];
@@ -73,16 +77,24 @@ export class Endpoint {
 
   /** Retries only if the request has certainly changed nothing. */
   async post(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
-    const init = { method: "POST", body, headers: { "content-type": "application/json" } };
     const retries = new Retries(this.attemptsMax);
     for (;;) {
       try {
-        return await bodyOf(await this.#request(path, init, signal));
+        return await this.postOnce(path, body, signal);
       } catch (caught) {
-        const error = this.errorOf(caught, signal);
+        const error = caught as ProglogError;
         if (!error.notAppended) throw error;
         await retries.failed(error, signal);
       }
+    }
+  }
+
+  async postOnce(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
+    const init = { method: "POST", body, headers: { "content-type": "application/json" } };
+    try {
+      return await bodyOf(await this.#request(path, init, signal));
+    } catch (caught) {
+      throw this.errorOf(caught, signal);
     }
   }
 

@@ -1,7 +1,10 @@
 import {
   ALL_PARTITIONS,
   checkTopicName,
+  checkWholeTopic,
   type ClosableStream,
+  type Consumer,
+  type ConsumerOptions,
   DEFAULT_TOPIC,
   endByError,
   limits,
@@ -10,6 +13,7 @@ import {
   unknownOptions,
 } from "../base/index.ts";
 import type { ServerInfo, TopicInfo, TopicPartition } from "../base/index.ts";
+import { openConsumer } from "./consumer.ts";
 import {
   bodyOf,
   type BrowserOptions,
@@ -132,6 +136,8 @@ export class HttpLog {
   /** The query parameters that select the topic; empty: `default`. */
   readonly #topic: string;
   readonly #create: boolean;
+  /** The partition, if the page has named one. */
+  readonly #selected: number | undefined;
 
   /** @private Use `connect`. */
   constructor(url: string | Endpoint, options: BrowserOptions, selection?: Selection) {
@@ -142,6 +148,7 @@ export class HttpLog {
     const named = partition === undefined ? "" : `&partition=${partition}`;
     this.#topic = selection === undefined ? "" : `&topic=${topic}${named}`;
     this.#create = create;
+    this.#selected = partition;
   }
 
   /** All partitions of a topic, over one connection. Throws `INVALID_ARGUMENT` for an invalid name. */
@@ -285,6 +292,15 @@ export class HttpLog {
         await retries.failed(this.#endpoint.errorOf(caught, signal), signal);
       }
     }
+  }
+
+  /**
+   * A worker of the group, whose progress the servers store. It covers all partitions, so it throws if
+   * one was selected. Nothing is sent before `run` or a `for await` loop.
+   */
+  consumer(group: string, options: ConsumerOptions = {}): Consumer {
+    checkWholeTopic(this.#selected);
+    return openConsumer(this.#endpoint, this.#partition.topic, group, options);
   }
 
   offsets(options: OffsetsOptions = {}): Promise<Offsets> {

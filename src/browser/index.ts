@@ -29,9 +29,17 @@
  */
 export {
   type ClosableStream,
+  type Consumer,
+  type ConsumerCloseOptions,
+  type ConsumerErrorListener,
+  type ConsumerOptions,
+  type ConsumerOrder,
+  type ConsumerStart,
+  type Delivery,
   type ErrorCode,
   type ErrorDetails,
   ProglogError,
+  type RunOptions,
   type TopicInfo,
 } from "../base/index.ts";
 export type { BrowserOptions } from "./endpoint.ts";

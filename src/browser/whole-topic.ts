@@ -1,4 +1,12 @@
-import { ALL_PARTITIONS, type ClosableStream, limits, ProglogError } from "../base/index.ts";
+import {
+  ALL_PARTITIONS,
+  type ClosableStream,
+  type Consumer,
+  type ConsumerOptions,
+  limits,
+  ProglogError,
+} from "../base/index.ts";
+import { openConsumer } from "./consumer.ts";
 import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
 import { type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
 import {
@@ -81,6 +89,11 @@ export class WholeTopic {
       endpoint.acknowledged({ topic: this.#name, partition }, end);
       return { partition, offset };
     });
+  }
+
+  /** The same as `HttpLog.consumer`. */
+  consumer(group: string, options: ConsumerOptions = {}): Consumer {
+    return openConsumer(this.#endpoint, this.#name, group, options);
   }
 
   /** The offsets of each partition. */

@@ -53,7 +53,7 @@ export interface Delivery extends LeasedRecord, ValueReader {
   /** The consumer's topic, or that of its dead letters after a redrive. */
   readonly topic: string;
   readonly partition: number;
-  /** From 1. Only failures count, so a record that a crash has interrupted keeps its number. */
+  /** From 1. It counts failures, and leases that expired while the record was their first unfinished one. */
   readonly attempt: number;
   /** Aborted when the lease is lost, or `close` times out. Another worker may then get the record. */
   readonly signal: AbortSignal;

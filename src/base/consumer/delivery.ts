@@ -116,7 +116,8 @@ class DeliveredRecord implements Delivery {
     const record = handling.span?.carriedBy(own) ?? own;
     checkRecord(record);
     const outputs = (handling.outputs ??= []);
-    const bytes = handling.outputsBytes + recordSize(record) + topic.length;
+    const framing = (handling.ports.framingBytes ?? 0) * (1 + (record.headers?.length ?? 0));
+    const bytes = handling.outputsBytes + recordSize(record) + topic.length + framing;
     if (outputs.length >= limits.workOutputsMax || bytes > limits.workOutputsBytesMax) {
       throw new ProglogError(
         "BATCH_TOO_LARGE",

@@ -37,9 +37,11 @@ export interface ExchangeListener {
 
 interface Queued {
   readonly result: WorkResult;
-  readonly outputsBytes: number;
+  /** Of its outputs or its error, which share the room in a call. */
+  readonly bytes: number;
 }
 
+const ERROR_BYTES_PER_CHAR = 4;
 const NO_RESULTS: readonly WorkResult[] = [];
 
 /**
@@ -102,8 +104,9 @@ export class Exchange {
   /** Sends the result together with the others of this turn. */
   add(result: WorkResult, outputsBytes = 0): void {
     if (this.#state === "stopped") return;
-    this.#queue.push({ result, outputsBytes });
-    this.#queuedBytes += outputsBytes;
+    const bytes = outputsBytes + ERROR_BYTES_PER_CHAR * (result.error?.length ?? 0);
+    this.#queue.push({ result, bytes });
+    this.#queuedBytes += bytes;
     this.schedule();
   }
 
@@ -112,7 +115,7 @@ export class Exchange {
     const queue = this.#queue;
     this.#queue = new Deque();
     for (const queued of queue) {
-      if (queued.result.lease === lease) this.#queuedBytes -= queued.outputsBytes;
+      if (queued.result.lease === lease) this.#queuedBytes -= queued.bytes;
       else this.#queue.push(queued);
     }
   }
@@ -161,10 +164,10 @@ export class Exchange {
       const next = this.#queue.peek();
       if (next === undefined) break;
       outputs += next.result.outputs?.length ?? 0;
-      bytes += next.outputsBytes;
+      bytes += next.bytes;
       if (outputs > limits.workOutputsMax || bytes > limits.workOutputsBytesMax) break;
       this.#queue.shift();
-      this.#queuedBytes -= next.outputsBytes;
+      this.#queuedBytes -= next.bytes;
       results.push(next.result);
     }
     if (this.#queue.length === 0) this.#afterReport.push(...this.#afterQueue.splice(0));

@@ -44,13 +44,17 @@ export function settingsOf(options: ConsumerOptions, kind: "run" | "loop"): Work
   };
 }
 
-export function checkConsumer(group: string, options: ConsumerOptions): void {
+export function checkConsumerName(group: string): void {
   const { consumerNameCharsMax } = limits;
   if (typeof group !== "string" || !GROUP_NAME.test(group) || group.length > consumerNameCharsMax) {
     throw invalid(
       `${shown(group)} cannot be the name of a group: a name has 1 to ${consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
     );
   }
+}
+
+export function checkConsumer(group: string, options: ConsumerOptions): void {
+  checkConsumerName(group);
   checkNames("consumer()", options, CONSUMER_OPTIONS, { call: "run()", known: RUN_OPTIONS });
   const { from, order, attempts, backoff, leaseMs, follow, closeSignal, onError } = options;
   if (from !== undefined && !isStart(from)) {

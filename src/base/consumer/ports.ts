@@ -16,6 +16,8 @@ export interface WorkerPorts {
   warn(text: string): void;
   /** Encodes the strings of an output. Throws `INVALID_ARGUMENT`. */
   inBytes(record: ProducerRecord): RecordInput;
+  /** What the protocol adds to each output and each of its headers, beyond their size in a batch. */
+  readonly framingBytes?: number | undefined;
   /** Called when a consumer starts. The returned function is called when it has ended. */
   readonly started?: ((consumer: RunningConsumer) => () => void) | undefined;
   /** Starts the span of a handler; undefined if the program does not trace. */

@@ -160,7 +160,7 @@ test("a handler can throw anything, postpone and reject; only a finished record 
   assert.equal(script.warnings.length, 4);
   assert.match(
     script.warnings[1] ?? "",
-    /offset 1 .* attempt 1 of 10, and will be retried: undefined/,
+    /offset 1 .* attempt 1 .*"orders.billing.dead" at failure 10\): undefined/,
   );
   assert.throws(() => last.produce("out", { value: "" }), /after the handler .* had returned/);
 });

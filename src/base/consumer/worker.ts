@@ -236,10 +236,12 @@ export class Worker {
   }
 
   #describeFailure(record: Delivery, error: string): string {
-    const { settings } = this.#options;
-    const of = settings.attempts === Infinity ? "" : ` of ${settings.attempts}`;
-    const next = record.attempt < settings.attempts ? "will be retried" : this.#goesToDeadLetters;
-    return `${describeRecord(record)} failed in attempt ${record.attempt}${of}, and ${next}: ${error}`;
+    const { attempts } = this.#options.settings;
+    const next =
+      attempts === Infinity
+        ? "is retried until it succeeds"
+        : `${this.#goesToDeadLetters} at failure ${attempts}`;
+    return `${describeRecord(record)} failed in attempt ${record.attempt} (it ${next}): ${error}`;
   }
 
   get #goesToDeadLetters(): string {

@@ -1,7 +1,19 @@
-import { Option } from "commander";
+import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
-import type { Client, LogRecord, Position, RecordsOptions, Topic } from "../../client/index.ts";
+import {
+  ALL_PARTITIONS,
+  checkConsumerName,
+  DEFAULT_TOPIC,
+  ProglogError,
+} from "../../base/index.ts";
+import type {
+  Client,
+  ConsumerOrder,
+  LogRecord,
+  Position,
+  RecordsOptions,
+  Topic,
+} from "../../client/index.ts";
 import {
   addClientOptions,
   addressOf,
@@ -17,12 +29,15 @@ import {
   wholeNumber,
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
+import { consumeGroup } from "../consume-group.ts";
 import { printerOf, RECORD_FORMATS } from "../output/record-printer.ts";
 import type { RecordFormat } from "../output/record-printer.ts";
 import type { Context, Run } from "../run.ts";
 import { noticeOfPartitions } from "../topic-shape.ts";
 
 interface ConsumeOptions extends ClientOptions, PartitionsChoice {
+  readonly group?: string;
+  readonly order?: ConsumerOrder;
   readonly from: Position;
   readonly last?: number;
   readonly follow?: boolean;
@@ -43,6 +58,18 @@ export function define(command: Command, run: Run): void {
   command
     .addOption(
       partitionsOption("partition of the topic, from 0; all: the whole topic (default: 0)"),
+    )
+    .addOption(
+      new Option(
+        "-g, --group <name>",
+        "print the records of all partitions that this group has not finished, and store its progress; --from applies only to a new group",
+      ).argParser(groupName),
+    )
+    .addOption(
+      new Option(
+        "--order <order>",
+        "with --group: which records wait for each other; it must be that of the group (default: partition)",
+      ).choices(["partition", "key", "none"]),
     )
     .addOption(
       new Option("--from <position>", `first record of each partition: ${POSITIONS}`)
@@ -73,8 +100,34 @@ export function define(command: Command, run: Run): void {
       if (keySeparator !== undefined && (format === "json" || format === "columns")) {
         command.error(`error: --format ${format} has the keys: leave out --key-separator`);
       }
-      await run(options, (context) => consume(context, options, format));
+      const conflict = conflictOfGroup(options);
+      if (conflict !== undefined) command.error(`error: ${conflict}`);
+      const { group } = options;
+      await run(options, (context) =>
+        group === undefined
+          ? consume(context, options, format)
+          : consumeGroup(context, group, options, format),
+      );
     });
+}
+
+function groupName(text: string): string {
+  try {
+    checkConsumerName(text);
+    return text;
+  } catch (error) {
+    throw new InvalidArgumentError(`${ProglogError.from(error).message}.`);
+  }
+}
+
+function conflictOfGroup(options: ConsumeOptions): string | undefined {
+  const { group, order, partition, last, stale } = options;
+  if (group === undefined) return order === undefined ? undefined : "--order needs --group";
+  if (typeof partition === "number") return "a group reads all partitions: leave out --partition";
+  if (last !== undefined) {
+    return "a group continues at its stored place: leave out --last, or move it with proglog group reset";
+  }
+  return stale === true ? "a group gets its records from the leader: leave out --stale" : undefined;
 }
 
 /** Succeeds at the end of the log. With `--follow`, a signal to end is a success too. */

@@ -15,6 +15,7 @@ const CHUNK_BYTES = 64 * 1024;
  */
 export class Output {
   readonly #stream: Host["stdout"];
+  readonly #onClosed: () => void;
   #parts: Buffer[] = [];
   #partsBytes = 0;
   #scheduled: NodeJS.Immediate | undefined;
@@ -25,13 +26,8 @@ export class Output {
 
   constructor(stream: Host["stdout"], onClosed: () => void) {
     this.#stream = stream;
-    stream.on("error", (error: NodeJS.ErrnoException) => {
-      if (this.#closed) return;
-      this.#closed = true;
-      if (error.code !== "EPIPE") this.#failure = unwritable(error);
-      this.#wakeAll();
-      onClosed();
-    });
+    this.#onClosed = onClosed;
+    stream.on("error", (error: Error) => this.#close(error));
   }
 
   /** The reader has closed the pipe, or a write failed. Later writes are dropped. */
@@ -91,10 +87,20 @@ export class Output {
     this.#parts = [];
     this.#partsBytes = 0;
     this.#unwritten += chunk.length;
-    this.#stream.write(chunk, () => {
+    this.#stream.write(chunk, (error) => {
+      // The event comes later, and `flush` must not look like a success until then.
+      if (error) this.#close(error);
       this.#unwritten -= chunk.length;
       if (this.#unwritten === 0) this.#wakeAll();
     });
+  }
+
+  #close(error: NodeJS.ErrnoException): void {
+    if (this.#closed) return;
+    this.#closed = true;
+    if (error.code !== "EPIPE") this.#failure = unwritable(error);
+    this.#wakeAll();
+    this.#onClosed();
   }
 
   #wakeAll(): void {

@@ -1,0 +1,72 @@
+import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
+import type { ConsumerOrder, ConsumerStart, Position, WholeTopic } from "../client/index.ts";
+import { addressOf, type ClientOptions, connectTo } from "./client-options.ts";
+import { printerOf, type RecordFormat } from "./output/record-printer.ts";
+import type { Context } from "./run.ts";
+
+export interface GroupChoice extends ClientOptions {
+  readonly topic?: string | undefined;
+  readonly order?: ConsumerOrder;
+  readonly from: Position;
+  readonly follow?: boolean;
+  readonly limit?: number;
+  readonly keySeparator?: string;
+}
+
+/** `consume --group`. A record is finished only after the operating system has its line. */
+export async function consumeGroup(
+  context: Context,
+  group: string,
+  options: GroupChoice,
+  format: RecordFormat,
+): Promise<undefined> {
+  const { signal, out, terminal } = context;
+  const { topic = DEFAULT_TOPIC, order, follow = false, limit = Infinity } = options;
+  const print = printerOf(out, format, options.keySeparator, topic);
+  context.endWithReader();
+  await using client = connectTo(context, addressOf(context, options), options);
+  const log = client.topic(topic, { partition: ALL_PARTITIONS });
+  let failure: ProglogError | undefined;
+  const consumer = log.consumer(group, {
+    from: await startOf(log, options, signal),
+    order,
+    follow,
+    closeSignal: signal,
+    onError: (caught, record) => {
+      const error = ProglogError.from(caught);
+      // Without --follow, a script waits for the command, which must end if the servers are away.
+      if (!follow && record === undefined && error.retryable) {
+        failure ??= error.cause instanceof ProglogError ? error.cause : error;
+        void consumer.close({ timeoutMs: 0 });
+      } else if (context.json) terminal.json({ warning: error.message });
+      else terminal.warn(error.message);
+    },
+  });
+  if (limit === 0) return undefined;
+  let printed = 0;
+  for await (const record of consumer) {
+    print(record, record.partition);
+    await out.flush();
+    if (out.isClosed) record.postpone(0);
+    if (out.isClosed || ++printed === limit) await consumer.close();
+  }
+  if (failure !== undefined) throw failure;
+  if (!follow) signal.throwIfAborted();
+  return undefined;
+}
+
+/** Also fails at once for a wrong address, for which a consumer would keep trying. */
+async function startOf(
+  log: WholeTopic,
+  { from, follow }: GroupChoice,
+  signal: AbortSignal,
+): Promise<ConsumerStart> {
+  try {
+    const partitions = await log.offsets({ signal });
+    return typeof from === "number" ? partitions.map(() => from) : from;
+  } catch (error) {
+    const canWait = signal.aborted || ProglogError.from(error).code === "UNKNOWN_LOG";
+    if (follow === true && canWait && typeof from !== "number") return from;
+    throw error;
+  }
+}
