@@ -74,8 +74,17 @@ export function decodeConsumeRequest(bytes: Uint8Array): ConsumeRequest {
   }
   const linearizable = consistency === CONSISTENCY_LINEARIZABLE;
   const { log, partition, topicEpoch, topicEpochMin } = target;
-  const topic = { log, partition, topicEpoch, topicEpochMin };
-  return { offset, ...topic, linearizable, minOffset, maxRecords, maxBytes };
+  return {
+    offset,
+    log,
+    partition,
+    topicEpoch,
+    topicEpochMin,
+    linearizable,
+    minOffset,
+    maxRecords,
+    maxBytes,
+  };
 }
 
 /** A limit above 2^53−1 is never reached. */
@@ -188,5 +197,6 @@ export function decodeConsumeResponse(bytes: Uint8Array): ServedRecord {
     if (reader.field === 2) readRecord(reader.message(), record);
     else reader.skip();
   }
-  return { ...record, headers: record.headers ?? [] };
+  const { value, key, headers = [], timestampMs, offset, term } = record;
+  return { value, key, headers, timestampMs, offset, term };
 }

@@ -116,3 +116,4 @@ export { unknownOptions } from "./input/unknown-options.ts";
 export { Warnings } from "./input/warnings.ts";
 export { putVarint, VarintReader, varintSize } from "./records/varint.ts";
 export * as limits from "./limits.ts";
+export { withFields } from "./with-fields.ts";

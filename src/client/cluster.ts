@@ -1,6 +1,6 @@
 import { CONTROL_METHODS } from "../api/index.ts";
 import type { ControlMethodName, ControlRequest, ControlResponse } from "../api/index.ts";
-import { ProglogError, reading, unknownOptions } from "../base/index.ts";
+import { ProglogError, reading, unknownOptions, withFields } from "../base/index.ts";
 import { ownTopic } from "./arguments.ts";
 import { Connection } from "./connection/connection.ts";
 import type { CallOptions } from "./connection/connection.ts";
@@ -50,7 +50,7 @@ export class ClusterClient implements AsyncDisposable {
     const problem =
       name === "EraseRecords" ? unknownOptions("EraseRecords", request, ERASE_FIELDS) : undefined;
     if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
-    const bytes = encodeRequest({ ...request, log: request.log ?? this.#log });
+    const bytes = encodeRequest(withFields(request, { log: request.log ?? this.#log }));
     const timeoutMs = this.#timeoutMs;
     return reading(() =>
       this.#connection.unary(name, bytes, decodeResponse, { signal, timeoutMs }),

@@ -1,4 +1,4 @@
-import { ProglogError, unknownOptions } from "../base/index.ts";
+import { ProglogError, unknownOptions, withFields } from "../base/index.ts";
 import { Client } from "./client.ts";
 import { defaultAddress, defaultTls } from "./environment.ts";
 import type { ConnectOptions } from "./options.ts";
@@ -43,7 +43,7 @@ export function connect(...given: [(ConnectOptions | string)?, ConnectOptions?])
   const problem = unknownOptions("connect()", own, OPTIONS);
   if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
   const hasSecurity = own.tls !== undefined || own.credentials !== undefined;
-  return new Client(defaultAddress(), hasSecurity ? own : { ...own, tls: defaultTls() });
+  return new Client(defaultAddress(), hasSecurity ? own : withFields(own, { tls: defaultTls() }));
 }
 
 function isObject(value: unknown): value is object {

@@ -1,6 +1,6 @@
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { asMeant, pathAsMeant, ProglogError } from "../base/index.ts";
+import { asMeant, pathAsMeant, ProglogError, withFields } from "../base/index.ts";
 import { targetOf } from "./connection/addresses.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 
@@ -35,7 +35,7 @@ export function defaultTls(): ClientTls | undefined {
     keyFile: file("PROGLOG_TLS_KEY_FILE"),
   };
   if (Object.values(files).every((path) => path === undefined)) return undefined;
-  return { ...files, serverName: variable("PROGLOG_TLS_SERVER_NAME") };
+  return withFields(files, { serverName: variable("PROGLOG_TLS_SERVER_NAME") });
 }
 
 function variable(name: string): string | undefined {

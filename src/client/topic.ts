@@ -14,6 +14,7 @@ import {
   DEFAULT_TOPIC,
   type ProducerRecord,
   readError,
+  withFields,
 } from "../base/index.ts";
 import { checkSignal, onAbort } from "./abort.ts";
 import { checkAppend } from "./arguments.ts";
@@ -201,7 +202,7 @@ export class Topic {
     const forgetClose = onAbort(options.closeSignal, () => stop.abort());
     try {
       const reader = this.#reader();
-      yield* reader.batches(await reader.resolve({ ...options, signal: stop.signal }));
+      yield* reader.batches(await reader.resolve(withFields(options, { signal: stop.signal })));
     } catch (error) {
       const isReturned = stop.signal.aborted && options.signal?.aborted !== true;
       if (!isReturned) throw readError(error);
@@ -213,7 +214,7 @@ export class Topic {
 
   async *#messages(options: RecordsOptions, signal: AbortSignal): MessageSource {
     const reader = this.#reader();
-    const range = await reader.resolve({ ...options, signal });
+    const range = await reader.resolve(withFields(options, { signal }));
     const { topic, partition } = reader;
     const progress = { topic, partition, position: range.from, end: range.end };
     for await (const batches of reader.batches(range)) yield { progress, batches };

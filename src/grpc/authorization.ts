@@ -2,7 +2,7 @@ import { constants } from "node:http2";
 import { ServerInterceptingCall, status } from "@grpc/grpc-js";
 import type { Metadata, ServerInterceptingCallInterface, ServerInterceptor } from "@grpc/grpc-js";
 import { toServiceError } from "../api/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { ProglogError, withFields } from "../base/index.ts";
 import { permissionOfMethod } from "../service/index.ts";
 import type { CallAccess, Gate } from "../service/index.ts";
 import type { GrpcConnections } from "./connections.ts";
@@ -38,7 +38,7 @@ type Stage = "asked" | "answered";
 /** Converts the code to the enum of grpc-js, which has the same values. */
 function statusOf(error: ProglogError): Status {
   const { code, ...rest } = toServiceError(error);
-  return { ...rest, code: status[status[code] as keyof typeof status] };
+  return withFields(rest, { code: status[status[code] as keyof typeof status] });
 }
 
 const NO_LISTENER: Listener = {

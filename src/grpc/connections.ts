@@ -10,7 +10,7 @@ import type {
 import type { Duplex } from "node:stream";
 import { ServerCredentials } from "@grpc/grpc-js";
 import type { ConnectionInjector, Server } from "@grpc/grpc-js";
-import { assert, silentObserver, systemClock } from "../base/index.ts";
+import { assert, silentObserver, systemClock, withFields } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { isGrpc } from "../http/index.ts";
 import type { StreamEvent, StreamReceiver } from "../http/index.ts";
@@ -282,7 +282,11 @@ function respondWithEncodings(
   options?: ServerStreamResponseOptions,
 ): void {
   const plain = Object.getPrototypeOf(this) as ServerHttp2Stream;
-  plain.respond.call(this, { ...headers, "grpc-accept-encoding": "identity" }, options);
+  plain.respond.call(
+    this,
+    withFields(headers ?? {}, { "grpc-accept-encoding": "identity" }),
+    options,
+  );
 }
 
 const MS_BY_UNIT: Readonly<Record<string, number>> = { H: 3_600_000, M: 60_000, S: 1_000, m: 1 };

@@ -2,6 +2,7 @@ import { createRequire } from "node:module";
 import type { Server, ServerWritableStream } from "@grpc/grpc-js";
 import type * as Library from "grpc-health-check";
 import { LOG_SERVICE } from "../api/index.ts";
+import { withFields } from "../base/index.ts";
 import { addLazyService } from "./lazy-service.ts";
 
 const require = createRequire(import.meta.url);
@@ -60,12 +61,14 @@ export class Health {
     }
     this.#library.addToServer({
       addService: (definition, handlers) =>
-        server.addService(definition, {
-          ...handlers,
-          watch: (call: WatchCall) => {
-            this.#watch(call);
-          },
-        }),
+        server.addService(
+          definition,
+          withFields(handlers, {
+            watch: (call: WatchCall) => {
+              this.#watch(call);
+            },
+          }),
+        ),
     });
   }
 

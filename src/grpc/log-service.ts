@@ -21,7 +21,7 @@ import {
   encodeWorkResponse,
 } from "../api/index.ts";
 import type { LogMethodName } from "../api/index.ts";
-import { ProglogError, readBatchHeader, topicEpochOf } from "../base/index.ts";
+import { ProglogError, readBatchHeader, topicEpochOf, withFields } from "../base/index.ts";
 import type { Observer, ServersInfo, TargetedBatch } from "../base/index.ts";
 import { BATCHES, consume, listTopics, offsetsSince, tailsOf, targetOf } from "../service/index.ts";
 import type { TailFormat, Tails, WorkCalls } from "../service/index.ts";
@@ -240,7 +240,7 @@ export class LogService {
     const topicEpoch = topicEpochOf(log.topicId);
     if (timestampMs !== undefined) {
       const offsets = await offsetsSince(log, timestampMs, signal());
-      return encodeGetOffsetsResponse({ ...offsets, topicEpoch }, linearizable);
+      return encodeGetOffsetsResponse(withFields(offsets, { topicEpoch }), linearizable);
     }
     const { lowestOffset: lowest, highWatermark: next } = log;
     const offsets = { lowest, next, atTimestamp: undefined, topicEpoch };
@@ -256,8 +256,8 @@ export class LogService {
     const listed = this.#serversAt(call);
     if (this.#stopped === undefined) return encodeGetServersResponse(listed);
     const servers = listed.servers.map((server) =>
-      server.id === this.#name ? { ...server, isLeader: false } : server,
+      server.id === this.#name ? withFields(server, { isLeader: false }) : server,
     );
-    return encodeGetServersResponse({ ...listed, servers });
+    return encodeGetServersResponse(withFields(listed, { servers }));
   }
 }

@@ -1,7 +1,7 @@
 import { status as grpcStatus } from "@grpc/grpc-js";
 import type { ServerInterceptingCallInterface } from "@grpc/grpc-js";
 import { LOG_METHODS, toServiceError } from "../api/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { ProglogError, withFields } from "../base/index.ts";
 import * as limits from "./limits.ts";
 
 type Call = ServerInterceptingCallInterface;
@@ -35,7 +35,9 @@ export function explainRefusals(
       send(status);
       return;
     }
-    const refusal = { ...toServiceError(tooLarge(path, bytes)), code: grpcStatus.INVALID_ARGUMENT };
+    const refusal = withFields(toServiceError(tooLarge(path, bytes)), {
+      code: grpcStatus.INVALID_ARGUMENT,
+    });
     onRefused?.(refusal);
     send(refusal);
   };

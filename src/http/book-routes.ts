@@ -129,10 +129,9 @@ function encodeBookRecord(cursor: RecordCursor): string {
   const record = {
     value: encodeBytes(cursor.value()),
     offset: cursor.offset,
-    ...(key === null ? {} : { key: encodeBytes(key) }),
-    ...(headers === undefined
-      ? {}
-      : { headers: headers.map((each) => ({ key: each.key, value: encodeBytes(each.value) })) }),
+    // JSON omits undefined fields.
+    key: key === null ? undefined : encodeBytes(key),
+    headers: headers?.map((each) => ({ key: each.key, value: encodeBytes(each.value) })),
   };
   return `${JSON.stringify({ record })}\n`;
 }

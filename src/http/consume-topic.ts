@@ -1,6 +1,6 @@
 /** `GET /v1/records?partition=all`: all partitions of a topic in one answer. */
 import { asWholeNumber, invalid, quote } from "../api/index.ts";
-import { offsetOutOfRange } from "../base/index.ts";
+import { offsetOutOfRange, withFields } from "../base/index.ts";
 import { inPartition, isBehind } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
@@ -46,7 +46,7 @@ export async function consumeTopic(
   const topic = readTopic(query);
   for (const log of partitions) {
     const minOffset = minOffsets[log.partition];
-    if (minOffset === undefined || !isBehind(log, { ...topic, minOffset })) continue;
+    if (minOffset === undefined || !isBehind(log, withFields(topic, { minOffset }))) continue;
     await context.tails.of(log).waitFor(minOffset, exchange.signal);
   }
   const offsets = await offsetsAt(partitions, resumeAt ?? start, exchange.signal);

@@ -1,5 +1,5 @@
 import { asWholeNumber, invalid } from "../api/index.ts";
-import { offsetOutOfRange } from "../base/index.ts";
+import { offsetOutOfRange, withFields } from "../base/index.ts";
 import { isBehind } from "../service/index.ts";
 import type { PartitionReader, PartitionTails } from "../service/index.ts";
 import { consumeTopic } from "./consume-topic.ts";
@@ -47,7 +47,7 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
   const { log } = tails;
   const resumeAt = readLastEventId(lastEventId);
   const minOffset = readMinOffset(query);
-  if (minOffset !== undefined && isBehind(log, { ...readTopic(query), minOffset })) {
+  if (minOffset !== undefined && isBehind(log, withFields(readTopic(query), { minOffset }))) {
     await tails.waitFor(minOffset, exchange.signal);
   }
   // For a client that resumes, the end of the log at its first request is unknown.

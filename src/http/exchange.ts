@@ -1,4 +1,4 @@
-import type { IncomingMessage, ServerResponse } from "node:http";
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:http";
 import type { Http2ServerRequest } from "node:http2";
 import type { Socket } from "node:net";
 import { invalid, messageOf, NOT_APPENDED_HEADER, quote, WIRE_STATUS } from "../api/index.ts";
@@ -27,7 +27,7 @@ export const JSON_TYPE = "application/json";
  * An answer with status 401 must name an authentication scheme (RFC 9110, section 11.6.1). Clients
  * authenticate with certificates, for which no scheme is registered.
  */
-const CHALLENGE: Headers = { "www-authenticate": 'ClientCertificate realm="proglog"' };
+const CHALLENGE = 'ClientCertificate realm="proglog"';
 
 /** The state shared by all exchanges of a gateway. */
 export interface ExchangeHost {
@@ -126,30 +126,30 @@ export class Exchange {
   answer(status: number, contentType: string, text: string, headers?: Headers): void {
     const { response } = this;
     if (response.destroyed) return;
-    const lastOfConnection = this.#lastOfConnection;
     const length = Buffer.byteLength(text);
     this.call.sent(length);
     this.open.holdAnswer(length);
-    response.writeHead(status, {
+    const own = {
       "content-type": contentType,
       "content-length": length,
       "x-content-type-options": "nosniff",
-      ...this.headers,
-      ...headers,
-      ...(lastOfConnection ? { connection: "close" } : undefined),
-    });
+    };
+    response.writeHead(status, this.#completed(own, headers));
     if (this.#receivesBody) linger(this.request, response, text, this.#host.limits);
     else response.end(text);
   }
 
   /** Sends an answer without a body. */
   empty(status: number, headers?: Headers): void {
-    this.response.writeHead(status, {
-      ...this.headers,
-      ...headers,
-      ...(this.#lastOfConnection ? { connection: "close" } : undefined),
-    });
+    this.response.writeHead(status, this.#completed({}, headers));
     this.response.end();
+  }
+
+  /** Adds the headers of every answer and those of the caller. */
+  #completed(own: OutgoingHttpHeaders, headers: Headers | undefined): OutgoingHttpHeaders {
+    Object.assign(own, this.headers, headers);
+    if (this.#lastOfConnection) own.connection = "close";
+    return own;
   }
 
   /** Starts an answer of unknown length. The caller writes the rest to the response. */
@@ -203,11 +203,10 @@ export class Exchange {
       return;
     }
     const nothing = failure.notAppended || (!this.proposed && this.request.method === "POST");
-    this.json(status, errorBody(failure), {
-      ...(nothing ? { [NOT_APPENDED_HEADER]: "1" } : undefined),
-      ...(status === 401 ? CHALLENGE : undefined),
-      ...headers,
-    });
+    const own: Record<string, string> = {};
+    if (nothing) own[NOT_APPENDED_HEADER] = "1";
+    if (status === 401) own["www-authenticate"] = CHALLENGE;
+    this.json(status, errorBody(failure), Object.assign(own, headers));
   }
 
   #ended(): void {

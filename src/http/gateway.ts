@@ -1,7 +1,13 @@
 import { createServer } from "node:http";
 import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { quote } from "../api/index.ts";
-import { ProglogError, silentCallObserver, silentObserver, systemClock } from "../base/index.ts";
+import {
+  ProglogError,
+  silentCallObserver,
+  silentObserver,
+  systemClock,
+  withFields,
+} from "../base/index.ts";
 import type { CallObserver, Clock, Observer } from "../base/index.ts";
 import { permissionOfRoute, WorkCalls } from "../service/index.ts";
 import type {
@@ -88,7 +94,7 @@ class Gateway implements HttpGateway, ExchangeHost {
 
   constructor(options: HttpGatewayOptions) {
     const { tails, allowedOrigins = [], allowedHosts = [] } = options;
-    this.limits = { ...HTTP_LIMITS, ...options.limits };
+    this.limits = Object.assign({}, HTTP_LIMITS, options.limits);
     this.bodies = new BodyReader(this.limits);
     this.observer = options.observer ?? silentObserver;
     this.#connections = new HttpConnections({
@@ -175,7 +181,7 @@ class Gateway implements HttpGateway, ExchangeHost {
       exchange.headers = this.#originCheck.admit(request, isOpen);
       if (this.closing) throw shutdownError();
       if (exchange.open.isRefused) {
-        exchange.headers = { ...exchange.headers, "retry-after": "1" };
+        exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
         throw new ProglogError(
           "UNAVAILABLE",
           "the server has not enough memory for further requests: retry later",

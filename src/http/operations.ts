@@ -1,6 +1,6 @@
 /** Routes for operators and clients: the servers, the offsets, health and metrics. */
 import { asWholeNumber } from "../api/index.ts";
-import { ProglogError, topicEpochOf } from "../base/index.ts";
+import { ProglogError, topicEpochOf, withFields } from "../base/index.ts";
 import { offsetsSince, serversFrom } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
@@ -42,7 +42,10 @@ export async function getOffsets(context: GatewayContext, exchange: Exchange): P
   };
   if (!namesAllPartitions(query)) {
     const { log } = await tailsIn(context, query, exchange);
-    exchange.json(200, { ...(await offsetsOf(log)), topic_epoch: topicEpochOf(log.topicId) });
+    exchange.json(
+      200,
+      withFields(await offsetsOf(log), { topic_epoch: topicEpochOf(log.topicId) }),
+    );
     return;
   }
   const logs = await partitionsIn(context, query, exchange);

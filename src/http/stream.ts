@@ -1,5 +1,6 @@
 import type { ServerResponse } from "node:http";
 import { invalid } from "../api/index.ts";
+import { withFields } from "../base/index.ts";
 import type { ObservedCall, ProglogError } from "../base/index.ts";
 import { AnswerPlace, TopicStream } from "../service/index.ts";
 import type {
@@ -78,14 +79,14 @@ export class RecordStream implements TopicSink {
    * of `PartitionTails.follow`.
    */
   follow(tails: PartitionTails, options: Omit<TailOptions, "format">): void {
-    this.#tail = tails.follow(this, { ...options, format: FORMATS[this.#kind] });
+    this.#tail = tails.follow(this, withFields(options, { format: FORMATS[this.#kind] }));
     this.#watchResponse();
   }
 
   /** The same for all partitions of a topic. `hasIds`: each event has the position as its id. */
   followTopic(tails: Tails, options: Omit<TopicStreamOptions, "formatOf">, hasIds: boolean): void {
     this.#hasPositionIds = hasIds;
-    const stream = new TopicStream(tails, this, { ...options, formatOf: lineFormatOf });
+    const stream = new TopicStream(tails, this, withFields(options, { formatOf: lineFormatOf }));
     this.#tail = stream;
     if (this.#kind === "sse") {
       this.#startOfEvent = () => (hasIds ? `id: ${stream.position.join(".")}\ndata: ` : "data: ");

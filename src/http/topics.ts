@@ -1,7 +1,7 @@
 /** The topic in the query of a request. */
 import { asWholeNumber, invalid, quote } from "../api/index.ts";
 import type { RequestedTopic } from "../api/index.ts";
-import { ALL_PARTITIONS } from "../base/index.ts";
+import { ALL_PARTITIONS, withFields } from "../base/index.ts";
 import type { AppendTarget } from "../base/index.ts";
 import { findPartitions, tailsOf, targetOf } from "../service/index.ts";
 import type { PartitionReader, PartitionTails } from "../service/index.ts";
@@ -46,7 +46,11 @@ export function partitionsIn(
   exchange: Exchange,
   countMin: number = 1,
 ): Promise<PartitionReader[]> {
-  return findPartitions(tails, { ...readTopic(query), partition: countMin - 1 }, exchange.signal);
+  return findPartitions(
+    tails,
+    withFields(readTopic(query), { partition: countMin - 1 }),
+    exchange.signal,
+  );
 }
 
 /** A request without `partition` uses partition 0. If the topic has others, the answer says so. */
@@ -58,12 +62,14 @@ export function tellOfOtherPartitions(
   const topic = query.get("topic");
   if (topic === undefined || query.has("partition")) return;
   const count = topics.named(topic)?.partitionCount ?? 1;
-  if (count > 1) exchange.headers = { ...exchange.headers, [PARTITIONS_HEADER]: String(count) };
+  if (count > 1)
+    exchange.headers = withFields(exchange.headers, { [PARTITIONS_HEADER]: String(count) });
 }
 
 /** The partition for an append; with `partition=all`, the first one. */
 export function targetIn({ topics }: GatewayContext, query: Query): AppendTarget {
-  return targetOf({ ...readTopic(query), create: readFlag(query, "create") }, undefined, topics);
+  const { log, partition } = readTopic(query);
+  return targetOf({ log, partition, create: readFlag(query, "create") }, undefined, topics);
 }
 
 export function readTopic(query: Query): RequestedTopic & { readonly linearizable: boolean } {

@@ -1,4 +1,4 @@
-import { assert, below, randomId } from "../base/index.ts";
+import { assert, below, randomId, withFields } from "../base/index.ts";
 import type { EntryType } from "../base/index.ts";
 import type { Entry, NewEntry, ReplicaId } from "./entry.ts";
 import type { RaftEvent, RefusalReason } from "./event.ts";
@@ -176,7 +176,7 @@ export class Core {
 
   /** An entry that the core appends itself. */
   withoutRecords(type: EntryType, payload: Uint8Array = NOTHING): NewEntry {
-    return { ...this.nextPlace, type, recordCount: 0, payload };
+    return withFields(this.nextPlace, { type, recordCount: 0, payload });
   }
 
   /** Offset and timestamp of the leader's next entry. */

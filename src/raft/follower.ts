@@ -2,6 +2,7 @@
  * A follower answers its leader, forwards requests to it, and campaigns after an election timeout
  * (paper 5.2).
  */
+import { withFields } from "../base/index.ts";
 import { acceptAppend, acceptHeartbeat, acceptSnapshot } from "./accept.ts";
 import { ACCEPTED, type Core } from "./core.ts";
 import { maybeCampaign } from "./election.ts";
@@ -55,7 +56,7 @@ export function forwardProposals(core: Core, proposals: readonly NewEntry[]): Pr
   const to = core.leader;
   if (to === 0) return { kind: "refused", reason: "noLeader" };
   if (!core.settings.forwardProposals) return { kind: "refused", reason: "forwardingDisabled" };
-  const entries = proposals.map((proposal) => ({ ...proposal, index: 0, term: 0 }));
+  const entries = proposals.map((proposal) => withFields(proposal, { index: 0, term: 0 }));
   core.send({ kind: "propose", from: core.id, to, term: 0, entries });
   return { kind: "forwarded", to };
 }

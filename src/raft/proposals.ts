@@ -1,5 +1,5 @@
 /** Validates proposals and appends them to the leader's log. */
-import { ENTRY_TYPE } from "../base/index.ts";
+import { ENTRY_TYPE, withFields } from "../base/index.ts";
 import type { Core } from "./core.ts";
 import type { ConfigurationChange, NewEntry } from "./entry.ts";
 import type { RefusalReason } from "./event.ts";
@@ -41,10 +41,10 @@ export function proposeAsLeader(
     const checked = checkChange(core, role, decodeConfigurationEntry(proposal.payload));
     if (typeof checked === "string") {
       refusal = checked;
-      return { ...proposal, type: ENTRY_TYPE.noop, payload: NOTHING };
+      return withFields(proposal, { type: ENTRY_TYPE.noop, payload: NOTHING });
     }
     role.pendingConfigurationIndex = next + at;
-    return { ...proposal, payload: encodeConfigurationEntry(checked) };
+    return withFields(proposal, { payload: encodeConfigurationEntry(checked) });
   });
   role.uncommittedBytes += bytesOf(allowed);
   const index = core.appendOwn(allowed);
@@ -70,5 +70,5 @@ function checkChange(
   if (!isJoint(configuration) && change.operations.length === 0) return "notJoint";
   const result = changeConfiguration(configuration, change);
   if (result.kind === "refused") return "badConfiguration";
-  return { ...change, configuration: result.configuration };
+  return withFields(change, { configuration: result.configuration });
 }

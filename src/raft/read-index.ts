@@ -1,3 +1,4 @@
+import { withFields } from "../base/index.ts";
 import type { ReplicaId } from "./entry.ts";
 import type { Membership } from "./members/membership.ts";
 import { jointCommitted } from "./members/quorum.ts";
@@ -43,7 +44,7 @@ export class ReadIndexQueue {
   }
 
   add(request: ReadRequest, commitIndex: number): void {
-    this.#waiting.push({ ...request, index: commitIndex });
+    this.#waiting.push(withFields(request, { index: commitIndex }));
   }
 
   /** Whether a new round is needed: reads are pending, and no round is in flight. */

@@ -6,6 +6,7 @@ import {
   spanErrorOf,
   systemClock,
   systemRandom,
+  withFields,
 } from "../base/index.ts";
 import type {
   AppendAnswer,
@@ -267,7 +268,7 @@ export class ClusterLog {
     if (refusal !== undefined) return Promise.reject(refusal);
     const startedAt = this.#clock.monotonic();
     const span = options.span && this.#trace(options.span);
-    const traced = span === undefined ? options : { ...options, span };
+    const traced = span === undefined ? options : withFields(options, { span });
     const answer = this.#withLeader(traced, () => attempt(traced));
     answer.then(
       ({ recordCount, duplicate }) => {

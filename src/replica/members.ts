@@ -1,4 +1,4 @@
-import { encodeConfiguration, membersOf, ProglogError } from "../base/index.ts";
+import { encodeConfiguration, membersOf, ProglogError, withFields } from "../base/index.ts";
 import type { Clock, Configuration, ConfigurationMember } from "../base/index.ts";
 import type { ConfigurationOperation, ReplicaId } from "../raft/index.ts";
 import type { Consensus } from "./consensus/consensus.ts";
@@ -160,7 +160,7 @@ export class Members {
   #refuseTooMany(added: ConfigurationMember): void {
     const voters = [...this.#all(), added];
     const joint = { voters, votersOutgoing: voters, learners: [], learnersNext: [] };
-    const { length } = encodeConfiguration({ ...joint, autoLeave: false });
+    const { length } = encodeConfiguration(withFields(joint, { autoLeave: false }));
     if (voters.length <= limits.raftMembersMax && length <= limits.configurationBytesMax) return;
     if (voters.length > limits.raftMembersMax) {
       throw refused(`${voters.length} members are more than a cluster can have`);

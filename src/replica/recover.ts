@@ -1,4 +1,4 @@
-import { membersOf, soleVoter } from "../base/index.ts";
+import { membersOf, soleVoter, withFields } from "../base/index.ts";
 import type { ConfigurationMember } from "../base/index.ts";
 import { ENTRY_TYPE, nextAppendedAt } from "../log/index.ts";
 import type { Log } from "../log/index.ts";
@@ -20,7 +20,7 @@ export async function recoverAlone(
   const { configuration } = log.hardState;
   const before = membersOf(configuration);
   const term = Math.max(log.hardState.term, log.lastTerm) + 1;
-  await log.saveHardState({ ...log.hardState, term, vote: member.replicaId });
+  await log.saveHardState(withFields(log.hardState, { term, vote: member.replicaId }));
   const index = log.lastIndex + 1;
   const others = before.filter(({ replicaId }) => replicaId !== member.replicaId);
   const alone = soleVoter(member);

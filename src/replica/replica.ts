@@ -93,21 +93,20 @@ export class Replica implements AsyncDisposable {
     this.partitions = new Partitions(log, () => this.#highWatermark);
     this.#configuration = consensus.configuration;
     const leader = (): { name: string; rpcAddress: string } | undefined => this.#leaderServer();
-    const appends = { ...ports, log, producers, inflate, consensus, leader, olderServers };
+    const appends = { log, producers, inflate, consensus, leader, olderServers, ...ports };
     this.appends = new Appends(appends);
     this.#reads = new ReadRounds({
-      ...ports,
       begin: () => consensus.readIndex(),
       appliedIndex: () => consensus.commitIndex,
       wake: () => consensus.wake(),
       roundMs: consensus.timing.tickMs * consensus.timing.electionTimeoutTicks,
+      ...ports,
     });
     const trimMore = (): void => consensus.trimmer.more();
     const total = options.totalRetention;
-    this.#retention = new Retention({ ...ports, log, appends: this.appends, trimMore, total });
+    this.#retention = new Retention({ log, appends: this.appends, trimMore, total, ...ports });
     this.#members = new Members(consensus, ports.clock);
     this.#repair = new Repair({
-      ...ports,
       log,
       name: this.name,
       replicaId,
@@ -118,6 +117,7 @@ export class Replica implements AsyncDisposable {
       inTurn: consensus.inTurn,
       onRepaired: () => this.#coreRestarted(),
       onFailed: (error) => consensus.fail(error),
+      ...ports,
     });
   }
 
@@ -131,12 +131,12 @@ export class Replica implements AsyncDisposable {
     const { log, replicaId, name = DEFAULT_TOPIC } = options;
     const { catchUpBytesPerSecond = limits.catchUpBytesPerSecond } = options;
     const consensus = await Consensus.open({
-      ...ports,
       log,
       name,
       replicaId,
       catchUpBytesPerSecond,
       timing: timingOf(options),
+      ...ports,
     });
     const replica = new Replica(options, ports, consensus);
     await replica.#start();

@@ -1,4 +1,4 @@
-import { assert, DEFAULT_TOPIC_ID, ProglogError } from "../base/index.ts";
+import { assert, DEFAULT_TOPIC_ID, ProglogError, withFields } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { emptiedTopics, encodeRemovals } from "../log/index.ts";
 import type { Erasure, LogStart, PartitionRecords, Removal } from "../log/index.ts";
@@ -63,11 +63,11 @@ export class Retention {
     const present = this.#log.control.logStart;
     const isSame = present.retentionBytes === retentionBytes && present.retentionMs === retentionMs;
     if (isSame && this.#isInForce) return;
-    const plan = (): LogStart => ({
-      ...this.#log.control.logStart,
-      retentionBytes,
-      retentionMs,
-    });
+    const plan = (): LogStart =>
+      withFields(this.#log.control.logStart, {
+        retentionBytes,
+        retentionMs,
+      });
     await this.#appends.propose({ kind: "logStart", plan }, {});
   }
 

@@ -1,4 +1,4 @@
-import { DEFAULT_TOPIC } from "../base/index.ts";
+import { DEFAULT_TOPIC, withFields } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { encodeRemovals } from "../log/index.ts";
 import type { LogStart, Removal, TotalCut } from "../log/index.ts";
@@ -103,7 +103,7 @@ export class TotalRetention {
       const offset = Math.max(present.offset, cut.offset);
       const index = Math.max(present.index, Math.min(cut.index, log.logStartAt(offset).index));
       const isSame = index === present.index && offset === present.offset;
-      return isSame ? present : { ...present, index, offset };
+      return isSame ? present : withFields(present, { index, offset });
     };
     if (plan() !== log.control.logStart) await appends.propose({ kind: "logStart", plan }, {});
   }

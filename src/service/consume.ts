@@ -7,6 +7,7 @@ import {
   ProglogError,
   readBatchHeader,
   spanErrorOf,
+  withFields,
 } from "../base/index.ts";
 import type { RecordCursor, Span } from "../base/index.ts";
 import { cursorIn } from "../compression/index.ts";
@@ -29,7 +30,7 @@ export function checkOffsets(log: PartitionReader, request: ConsumeRequest): Rea
   const { offset, minOffset } = request;
   if (typeof offset === "bigint") throw offsetOutOfRange(offset, log);
   if (typeof minOffset === "bigint") throw offsetOutOfRange(minOffset, log);
-  return { ...request, offset, minOffset };
+  return withFields(request, { offset, minOffset });
 }
 
 /** Waits until the server has the record at `minOffset`. `tailsOf` has made linearizable reads wait. */

@@ -1,3 +1,4 @@
+import { withFields } from "../base/index.ts";
 import type { ServersInfo } from "../base/index.ts";
 
 /**
@@ -27,7 +28,7 @@ export function serversFrom(
   const servers = info.servers.map((server) => {
     const address = external.addressOf(server.id);
     if (address === undefined) return server;
-    return { ...server, rpcAddress: address, httpAddress: address };
+    return withFields(server, { rpcAddress: address, httpAddress: address });
   });
-  return { ...info, servers };
+  return withFields(info, { servers });
 }

@@ -1,6 +1,12 @@
 /** Requests that name all partitions of a topic. Callers check the permission. */
 import type { RequestedTopic } from "../api/index.ts";
-import { DEFAULT_TOPIC, encodeBatch, partitionOfKey, ProglogError } from "../base/index.ts";
+import {
+  DEFAULT_TOPIC,
+  encodeBatch,
+  partitionOfKey,
+  ProglogError,
+  withFields,
+} from "../base/index.ts";
 import type { AppendOrigin, AppendTarget } from "../base/index.ts";
 import type { Tails } from "./tails/tails.ts";
 import { findPartition, tailsOf } from "./targets.ts";
@@ -42,7 +48,7 @@ export function inPartition(error: ProglogError, partition: number): ProglogErro
   const { code, message, details } = error;
   if (details["offset"] === undefined && details["from_offset"] === undefined) return error;
   return new ProglogError(code, `partition ${partition}: ${message}`, {
-    details: { ...details, partition: String(partition) },
+    details: withFields(details, { partition: String(partition) }),
   });
 }
 

@@ -1,5 +1,6 @@
 import { type ChannelOptions, connectivityState, type experimental } from "@grpc/grpc-js";
 import * as limits from "../limits.ts";
+import { withFields } from "../../base/index.ts";
 import { formatHostPort, type HostPort } from "./addresses.ts";
 import { Directory } from "./directory.ts";
 import { Discovery } from "./discovery.ts";
@@ -112,7 +113,7 @@ export class ClusterBalancer implements LoadBalancer {
     // Each server's certificate must have its own name, unless the user gave one name for all
     // servers.
     const name = given ?? (areOurs === undefined ? where.host : tlsNameOf(where.host));
-    const options = { ...this.#options, [TLS_NAME]: name };
+    const options = withFields(this.#options, { [TLS_NAME]: name });
     const connection = new ServerConnection(this.#helper, where, options, {
       changed: (server) => this.#changed(server),
       lost: (server) => this.#doubt(server, "silent"),

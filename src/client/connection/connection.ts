@@ -85,11 +85,13 @@ export class Connection {
       return;
     }
     const open = (material: TlsMaterial, more: ChannelOptions = {}): GrpcClient =>
-      openChannel(address, secureCredentials(material, tls), {
-        ...tlsOptions(address, tls),
-        ...(material.cert === undefined ? {} : { [CERTIFICATE_OPTION]: 1 }),
-        ...more,
-      });
+      openChannel(
+        address,
+        secureCredentials(material, tls),
+        tlsOptions(address, tls),
+        material.cert === undefined ? {} : { [CERTIFICATE_OPTION]: 1 },
+        more,
+      );
     const first = TlsFiles.read(tls);
     this.#grpc = open(first);
     this.#files = new TlsFiles(tls, first, (material) => {
@@ -278,13 +280,15 @@ const NOT_ANSWERED = /^Deadline exceeded after ([\d.]+)s,.*remote_addr=([^,]+)/;
 function openChannel(
   address: string,
   credentials: ChannelCredentials,
-  options: ChannelOptions,
+  ...options: readonly ChannelOptions[]
 ): GrpcClient {
   registerSchemeWithLoaded();
   const { target, isCluster } = targetOf(address);
   // Behind one proxy, the client could not choose among the servers.
   const proxy = isCluster ? { "grpc.enable_http_proxy": 0 } : {};
-  return new GrpcClient(target, credentials, { ...CHANNEL_OPTIONS, ...proxy, ...options });
+  const all: ChannelOptions = {};
+  Object.assign(all, CHANNEL_OPTIONS, proxy, ...options);
+  return new GrpcClient(target, credentials, all);
 }
 
 function tlsOptions(address: string, { serverName }: ClientTls): ChannelOptions {

@@ -1,5 +1,6 @@
 import type { ServerListings } from "../../api/index.ts";
 import * as limits from "../limits.ts";
+import { withFields } from "../../base/index.ts";
 import { formatHostPort, type HostPort, parseHostPort } from "./addresses.ts";
 
 /** A server as the cluster lists it. */
@@ -36,7 +37,7 @@ export class Directory {
       const where = parseHostPort(rpcAddress);
       if (where === undefined) continue;
       const address = formatHostPort(where);
-      listed.set(address, { ...where, address, role });
+      listed.set(address, withFields(where, { address, role }));
       if (isLeader) leaders.push(address);
     }
     // A term has at most one leader: a list with two is wrong.

@@ -1,5 +1,6 @@
 import { type ChannelOptions, connectivityState, type experimental } from "@grpc/grpc-js";
 import * as limits from "../limits.ts";
+import { withFields } from "../../base/index.ts";
 import { formatHostPort, type HostPort } from "./addresses.ts";
 import {
   CERTIFICATE_REFUSED,
@@ -93,7 +94,10 @@ export class ServerConnection {
           return signal();
         },
       };
-      return helper.createSubchannel(address, { ...options, [SUBCHANNEL_OPTION]: subchannels++ });
+      return helper.createSubchannel(
+        address,
+        withFields(options, { [SUBCHANNEL_OPTION]: subchannels++ }),
+      );
     };
     this.#events = events;
     this.#where = where;

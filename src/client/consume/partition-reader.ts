@@ -16,6 +16,7 @@ import {
   readable,
   reading,
   type TopicPartition,
+  withFields,
 } from "../../base/index.ts";
 import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls, OwnEnd } from "../calls.ts";
@@ -43,7 +44,9 @@ export class PartitionReader implements TopicPartition {
       checkOffset(offset);
       if (options.minOffset !== undefined) checkOffset(options.minOffset, "minOffset");
       const range = this.#range(options, offset, offset + 1, undefined);
-      const request = encodeConsumeRequest({ ...range, offset, maxRecords: 0, maxBytes: 0 });
+      const request = encodeConsumeRequest(
+        withFields(range, { offset, maxRecords: 0, maxBytes: 0 }),
+      );
       const record = await this.#calls.read("Consume", request, decodeConsumeResponse, options);
       return located(readable(record), this);
     });
@@ -57,19 +60,23 @@ export class PartitionReader implements TopicPartition {
     // The server cannot tell the time of records that it does not have: the first of them is the
     // answer.
     const isAsked = options.timestampMs !== undefined && next > known.next;
-    return { ...known, next, atTimestamp: known.atTimestamp ?? (isAsked ? known.next : undefined) };
+    return withFields(known, {
+      next,
+      atTimestamp: known.atTimestamp ?? (isAsked ? known.next : undefined),
+    });
   }
 
   /** The offsets of one server's copy. */
   offsetsOfOneServer(options: OffsetsOptions, linearizable = false): Promise<TopicOffsets> {
     const { topicEpoch: topicEpochMin } = this.#ownEnd;
     const { timestampMs } = options;
-    const request = encodeGetOffsetsRequest({
-      ...this.#target,
-      topicEpochMin,
-      timestampMs,
-      linearizable,
-    });
+    const request = encodeGetOffsetsRequest(
+      withFields(this.#target, {
+        topicEpochMin,
+        timestampMs,
+        linearizable,
+      }),
+    );
     return reading(() =>
       this.#calls.read("GetOffsets", request, decodeGetOffsetsResponse, options),
     );
@@ -87,10 +94,11 @@ export class PartitionReader implements TopicPartition {
     if (typeof from === "number" && follow)
       return this.#range(options, from, from + limit, undefined);
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
-    const { lowest, next, atTimestamp, topicEpoch } = await this.offsetsOfOneServer({
-      ...options,
-      timestampMs,
-    });
+    const { lowest, next, atTimestamp, topicEpoch } = await this.offsetsOfOneServer(
+      withFields(options, {
+        timestampMs,
+      }),
+    );
     // The server may not have the records yet that another server acknowledged to this client.
     const own = this.#ownEnd;
     const ownNext = own.topicEpoch === topicEpoch ? own.next : 0;
@@ -116,11 +124,12 @@ export class PartitionReader implements TopicPartition {
 
   /** One past the last record that was acknowledged to any client before this call. */
   async #linearizableEnd({ signal }: CallOptions): Promise<number> {
-    const request = encodeGetOffsetsRequest({
-      ...this.#target,
-      timestampMs: undefined,
-      linearizable: true,
-    });
+    const request = encodeGetOffsetsRequest(
+      withFields(this.#target, {
+        timestampMs: undefined,
+        linearizable: true,
+      }),
+    );
     const offsets = await reading(() =>
       this.#calls.read("GetOffsets", request, decodeLinearizableOffsets, { signal }),
     );

@@ -12,6 +12,7 @@ import {
   ProglogError,
   readBatchHeader,
   splitBatches,
+  withFields,
 } from "../../base/index.ts";
 import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
 import { Backoff, type RetryPolicy } from "../retry.ts";
@@ -66,7 +67,7 @@ export async function* readBatches(
     const offset = known === undefined ? next : next - 1;
     const maxRecords = Number.isFinite(range.end) ? range.end - offset : 0;
     const maxBytes = range.bytesMax === undefined ? 0 : range.bytesMax + (known?.batchLength ?? 0);
-    const asked = { ...range, topicEpoch, offset, maxRecords, maxBytes };
+    const asked = withFields(range, { topicEpoch, offset, maxRecords, maxBytes });
     const request = encodeConsumeRequest(asked);
     const { call, release } = connection.readStream("ConsumeBatches", request, range);
     const beganMs = performance.now();

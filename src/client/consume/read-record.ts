@@ -48,8 +48,10 @@ export const PARTITION_RECORDS: RecordMakers = {
 };
 
 export const TOPIC_RECORDS: RecordMakers = {
-  plain: (cursor, term, { topic, partition }) =>
-    readable({ topic, partition, ...dataAt(cursor, term) }),
+  plain: (cursor, term, { topic, partition }) => {
+    const { offset, timestampMs, key, value, headers } = dataAt(cursor, term);
+    return readable({ topic, partition, offset, term, timestampMs, key, value, headers });
+  },
   shared: (cursor, term, of) => new SharedTopicRecord(cursor, term, of),
 };
 

@@ -5,6 +5,7 @@ import {
   ProglogError,
   type TopicInfo,
   unknownPartition,
+  withFields,
 } from "../../base/index.ts";
 import { onAbort } from "../abort.ts";
 import { checkOffset, checkRecords, invalid } from "../arguments.ts";
@@ -204,14 +205,13 @@ export class TopicReader {
   #startTurn(partition: Partition): void {
     const isFinite = !this.#hasOpenEnds;
     const sharesCount = Math.min(this.#partitions.length, limits.topicStreamsMax);
-    const range = {
-      ...partition.range,
+    const range = withFields(partition.range, {
       from: partition.next,
       end: isFinite ? partition.knownEnd : Infinity,
       // The range already includes what a linearizable read must see.
       linearizable: false,
       bytesMax: Math.floor(limits.topicStreamsBytesMax / sharesCount),
-    };
+    });
     const turn = { partition, isFinite, batches: partition.reader.batches(range, partition.last) };
     this.#turns.add(turn);
     if (isFinite) this.#finiteCount += 1;
@@ -319,7 +319,7 @@ function epochOf({ id }: TopicInfo): number {
 function inPartition(caught: unknown, partition: number): ProglogError {
   const error = ProglogError.from(caught);
   if (error.code !== "OFFSET_OUT_OF_RANGE" && error.code !== "DATA_LOSS") return error;
-  const details = { ...error.details, partition: String(partition) };
+  const details = withFields(error.details, { partition: String(partition) });
   return new ProglogError(error.code, `partition ${partition}: ${error.message}`, {
     cause: error,
     details,

@@ -14,6 +14,7 @@ import {
   type ProducerRecord,
   ProglogError,
   type RecordInput,
+  withFields,
 } from "../../base/index.ts";
 import { checkOffset, checkTarget, inBytes, invalid } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
@@ -117,7 +118,7 @@ function partOf(append: TopicAppend): Part {
     const builder = new BatchBuilder();
     const nowMs = Date.now();
     for (const record of records) add(builder, inBytes(record), nowMs);
-    return { ...target, batch: builder.finish(), expectedOffset };
+    return withFields(target, { batch: builder.finish(), expectedOffset });
   } catch (error) {
     throw notSent(error);
   }
@@ -132,11 +133,12 @@ function split(part: Part, count: number): Part[] {
     builders.set(partition, builder);
     add(builder, record, 0);
   }
-  return Array.from(builders, ([partition, builder]) => ({
-    ...part,
-    partition,
-    batch: builder.finish(),
-  }));
+  return Array.from(builders, ([partition, builder]) =>
+    withFields(part, {
+      partition,
+      batch: builder.finish(),
+    }),
+  );
 }
 
 function add(builder: BatchBuilder, record: RecordInput, nowMs: number): void {

@@ -74,7 +74,8 @@ export class WholeTopic {
       const { key } = record;
       const partition = key ? partitionOfKey(key, count) : this.#keylessTurn++ % count;
       const topic = new Topic(this.#calls, { log, partition, create });
-      return { partition, ...(await topic.produce(record, { signal })) };
+      const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
+      return { partition, offset, term, timestampMs, duplicate };
     });
   }
 

@@ -9,6 +9,7 @@ import {
   readError,
   type RecordInput,
   type TopicPartition,
+  withFields,
 } from "../../base/index.ts";
 import { unlessAborted } from "../abort.ts";
 import { inBytes } from "../arguments.ts";
@@ -123,12 +124,15 @@ async function decode<Output>(
   const { value: bytes, ...rest } = record;
   try {
     if (bytes === null) throw new ProglogError("INVALID_ARGUMENT", "the record has no value");
-    return located({ ...rest, isValid: true as const, value: await codec.decode(bytes) }, record);
+    return located(
+      withFields(rest, { isValid: true as const, value: await codec.decode(bytes) }),
+      record,
+    );
   } catch (cause) {
     const { message } = ProglogError.from(cause);
     const details = { offset: String(record.offset) };
     const error = readError(new ProglogError("INVALID_ARGUMENT", message, { cause, details }));
-    return located({ ...rest, isValid: false as const, bytes, error }, record);
+    return located(withFields(rest, { isValid: false as const, bytes, error }), record);
   }
 }
 

@@ -1,4 +1,9 @@
-import { decodeConfiguration, encodeConfiguration, ProglogError } from "../../base/index.ts";
+import {
+  decodeConfiguration,
+  encodeConfiguration,
+  ProglogError,
+  withFields,
+} from "../../base/index.ts";
 import type { Configuration } from "../../base/index.ts";
 import type { ConfigurationChange, ConfigurationOperation } from "../entry.ts";
 import { changeConfiguration } from "./configuration.ts";
@@ -9,7 +14,7 @@ import { changeConfiguration } from "./configuration.ts";
  */
 export function encodeConfigurationEntry(change: ConfigurationChange): Uint8Array {
   const { version, transition, operations, configuration } = change;
-  const value = { ...configuration, change: { version, transition, operations } };
+  const value = withFields(configuration ?? {}, { change: { version, transition, operations } });
   return encodeConfiguration(value as unknown as Configuration);
 }
 
@@ -41,7 +46,7 @@ export function decodeConfigurationEntry(payload: Uint8Array): ConfigurationChan
     operations: operations as readonly ConfigurationOperation[],
   };
   const hasResult = Object.keys(value).length > 1;
-  return hasResult ? { ...change, configuration: decodeConfiguration(payload) } : change;
+  return hasResult ? withFields(change, { configuration: decodeConfiguration(payload) }) : change;
 }
 
 function parse(payload: Uint8Array): Record<string, unknown> {

@@ -7,6 +7,7 @@ import {
   ProglogError,
   spanErrorOf,
   validateBatchHeader,
+  withFields,
 } from "../../base/index.ts";
 import type {
   AppendAnswer,
@@ -120,23 +121,23 @@ export class Appends {
       propose: (content, options) => this.propose(content, options),
     });
     const comparisons = new Comparisons({
-      ...deps,
       canRepair: () => !consensus.isAlone,
       onOutcome: (proposal) => {
         this.#queue.restore(proposal);
         consensus.wake();
       },
+      ...deps,
     });
     const creators = new TopicCreators();
     this.#producers = deps.producers;
-    this.#tables = new TableReports({ ...deps, creators });
+    this.#tables = new TableReports({ creators, ...deps });
     this.#decider = new Decider({
-      ...deps,
       creators,
       queue: this.#queue,
       answers: this.#answers,
       refusals: this.#refusals,
       comparisons,
+      ...deps,
     });
   }
 
@@ -196,7 +197,7 @@ export class Appends {
       const isPlain = !isCompressed(batch);
       const header = isPlain ? admitBatch(batch) : validateBatchHeader(batch);
       const content = { kind: "batch", batch, recordCount: header.recordCount } as const;
-      const stamped = { ...options, stamp: batchStamp(header, options.stamp) };
+      const stamped = withFields(options, { stamp: batchStamp(header, options.stamp) });
       return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to));
     } catch (error) {
       return this.#refuseOnArrival(error, options);

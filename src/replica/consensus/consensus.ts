@@ -109,10 +109,10 @@ export class Consensus {
       onFailed: (error) => this.#failed(error),
     });
     this.#mail = new Mail({
-      ...deps,
       core: () => this.#core,
       offsetAfter: (index) => this.#offsetAfter(index),
       onStateLost: () => this.#stateLost(),
+      ...deps,
     });
     this.#core = this.#newCore();
     this.#isAlone = isAlone(this.#core.configuration, replicaId);
@@ -505,9 +505,11 @@ export class Consensus {
   #newCore(): Raft {
     const applied = Math.min(this.#commitIndex, this.#storage.lastIndex());
     const { damaged } = this.#hard.wanted;
-    const options = { ...coreOptions(this.#deps), storage: this.#storage, applied, damaged };
     return new Raft({
-      ...options,
+      storage: this.#storage,
+      applied,
+      damaged,
+      ...coreOptions(this.#deps),
       nextPlace: (last) => this.#placeAfter(last),
       observe: (event) => this.#observe(event),
     });

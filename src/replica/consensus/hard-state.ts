@@ -31,7 +31,7 @@ export class HardStateKeeper {
 
   /** Resolves when this change and all earlier ones are durable. */
   save(change: Partial<Kept>): Promise<void> {
-    this.#wanted = { ...this.#wanted, ...change };
+    this.#wanted = Object.assign({}, this.#wanted, change);
     this.#last = this.#log.saveHardState(this.#wanted);
     return this.#last;
   }

@@ -1,4 +1,4 @@
-import { ProglogError } from "../../base/index.ts";
+import { ProglogError, withFields } from "../../base/index.ts";
 import type { Configuration } from "../../base/index.ts";
 import type { DamagedRange } from "../../log/index.ts";
 import type { InitialState, ReplicaId } from "../../raft/index.ts";
@@ -44,7 +44,7 @@ export async function openStorage(
   const damaged = await noteDamage(log, hard, replicaId);
   const end = visibleEnd(log, damaged, commitIndex);
   const initial = isAlone ? firstState(log, hard, replicaId) : initialState(hard, commitIndex);
-  const storage = await RaftStorage.open({ ...deps, log, onAvailable }, initial, end);
+  const storage = await RaftStorage.open(withFields(deps, { onAvailable }), initial, end);
   return { storage, commitIndex, commitOffset: await offsetAfter(log, commitIndex) };
 }
 
@@ -62,7 +62,7 @@ function firstState(log: ReplicaLog, hard: HardStateKeeper, replicaId: ReplicaId
   const state = initialState(hard, log.lastIndex);
   const { term, vote } = state.hardState;
   if (log.lastIndex > 0 || term !== 1 || vote !== replicaId) return state;
-  return { ...state, hardState: { term: 0, vote: 0, commit: 0 } };
+  return withFields(state, { hardState: { term: 0, vote: 0, commit: 0 } });
 }
 
 export function initialState(hard: HardStateKeeper, commit: number): InitialState {
@@ -135,6 +135,6 @@ export async function writeBeginning(
     return;
   }
   await hard.idle();
-  await log.reset({ ...prefix, configuration, configurationIndex: 0 });
+  await log.reset(withFields(prefix, { configuration, configurationIndex: 0 }));
   hard.reload();
 }

@@ -224,9 +224,9 @@ export function decodeForwardResults(bytes: Uint8Array, count: number): ForwardR
 function readResult(reader: FieldReader): ForwardResult {
   switch (reader.u8()) {
     case 0:
-      return { kind: "appended", answer: readAnswer(reader) };
+      return { kind: "appended", answer: readAnswer(reader, false) };
     case 4:
-      return { kind: "appended", answer: { ...readAnswer(reader), topicEpoch: reader.u64() } };
+      return { kind: "appended", answer: readAnswer(reader, true) };
     case 1:
       return { kind: "producer", identity: { id: reader.u64(), epoch: reader.u32() } };
     case 2:
@@ -243,10 +243,12 @@ function readResult(reader: FieldReader): ForwardResult {
   }
 }
 
-function readAnswer(reader: FieldReader): AppendAnswer {
+function readAnswer(reader: FieldReader, hasEpoch: boolean): AppendAnswer {
   const [baseOffset, recordCount] = [reader.u64(), reader.u32()];
   const [term, timestampMs, duplicate] = [reader.u64(), reader.u64(), reader.u8() === 1];
-  return { baseOffset, recordCount, term, timestampMs, duplicate };
+  return hasEpoch
+    ? { baseOffset, recordCount, term, timestampMs, duplicate, topicEpoch: reader.u64() }
+    : { baseOffset, recordCount, term, timestampMs, duplicate };
 }
 
 function errorBytes(error: ProglogError): Uint8Array {

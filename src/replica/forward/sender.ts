@@ -352,10 +352,9 @@ export class Forwarder {
     const spans = carried.map(({ options }) =>
       options.span?.child("log.forward", { leader: leader.name }),
     );
-    const appends = carried.map(({ append, session }, at) => ({
-      ...placed(append, session?.route),
-      trace: spans[at]?.traceparent,
-    }));
+    const appends = carried.map(({ append, session }, at) =>
+      placed(append, session?.route, spans[at]?.traceparent),
+    );
     observer.count("appends_forwarded_total", carried.length);
     this.#calls += 1;
     void ask(leader, encodeForwardRequest({ term, timeoutMs, appends }), timeoutMs)
@@ -414,9 +413,13 @@ export class Forwarder {
   }
 }
 
-function placed(append: ForwardedAppend, route: Route | undefined): ForwardedAppend {
-  if (route === undefined) return append;
-  return { ...append, stream: { id: route.id, position: route.next++ } };
+function placed(
+  { kind, subject, expectedOffset, stamp, to, body }: ForwardedAppend,
+  route: Route | undefined,
+  trace: string | undefined,
+): ForwardedAppend {
+  const stream = route && { id: route.id, position: route.next++ };
+  return { kind, subject, expectedOffset, stamp, to, stream, trace, body };
 }
 
 function timeoutOf({ origin }: AppendOptions, nowMs: number): number {

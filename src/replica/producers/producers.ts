@@ -5,6 +5,7 @@ import {
   ProglogError,
   putU32,
   readBatchHeader,
+  withFields,
 } from "../../base/index.ts";
 import type { BatchHeader, ProducerStamp } from "../../base/index.ts";
 import { ENTRY_TYPE, partsOf } from "../../log/index.ts";
@@ -325,7 +326,7 @@ export class ProducerTable implements SideState {
     this.#idByName.clear();
     this.#shares.clear();
     for (const producer of producers) {
-      this.#insert({ ...producer, batches: [...producer.batches] });
+      this.#insert(withFields(producer, { batches: [...producer.batches] }));
     }
     // Rows outlive their producers, and the owner with the most producers loses them first.
     const largest = this.#shares.largestOwner();
@@ -338,7 +339,7 @@ export class ProducerTable implements SideState {
     const producer = this.#byId.get(header.producerId);
     if (producer?.epoch !== header.producerEpoch) return;
     if (header.baseSequence !== nextSequence(producer.batches)) return;
-    producer.batches.push(batchIn(entry, { ...header, baseOffset: entry.baseOffset }));
+    producer.batches.push(batchIn(entry, withFields(header, { baseOffset: entry.baseOffset })));
     if (producer.batches.length > limits.producerBatchesMax) producer.batches.shift();
     this.#used(producer, entry.index);
   }
@@ -380,7 +381,7 @@ export class ProducerTable implements SideState {
   }
 
   #insert(created: Omit<MutableProducer, "successorName">): void {
-    const producer = { ...created, successorName: nameWithoutOwner(created.name) };
+    const producer = withFields(created, { successorName: nameWithoutOwner(created.name) });
     this.#byId.set(producer.id, producer);
     this.#shares.add(producer);
     if (producer.name !== "") this.#idByName.set(producer.name, producer.id);

@@ -1,5 +1,11 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { DEFAULT_TOPIC, isInternalName, ProglogError, withoutHint } from "../../base/index.ts";
+import {
+  DEFAULT_TOPIC,
+  isInternalName,
+  ProglogError,
+  withoutHint,
+  withFields,
+} from "../../base/index.ts";
 import type { TopicLookup } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { OPERATIONS } from "./permissions.ts";
@@ -177,7 +183,7 @@ export class CallAccess {
 
   /** Whether a list may have the group. Other clients can take a group that is not used, but do not see it. */
   allowsToSee(claims: GroupClaims | undefined): boolean {
-    return this.#obstacleIn(claims && { ...claims, isTaken: true }) === undefined;
+    return this.#obstacleIn(claims && withFields(claims, { isTaken: true })) === undefined;
   }
 
   /** Checks long lists in several turns of the event loop, so that `groupRefusal` finds the result. */

@@ -182,13 +182,13 @@ export class PeerCalls {
 
   #send(
     to: ConfigurationMember,
-    question: Readonly<{ call: number; method: number; payload: Uint8Array }>,
+    { call, method, payload }: Readonly<{ call: number; method: number; payload: Uint8Array }>,
   ): void {
     const { links, log, identity } = this.#options;
     links.learn(to);
-    const ends = { log, from: identity().replicaId, to: to.replicaId };
-    links.send({ kind: "call", ...ends, ...question }, () =>
-      this.#fail(question.call, "UNAVAILABLE", `${to.name} cannot be reached`, true),
+    const from = identity().replicaId;
+    links.send({ kind: "call", log, from, to: to.replicaId, call, method, payload }, () =>
+      this.#fail(call, "UNAVAILABLE", `${to.name} cannot be reached`, true),
     );
   }
 
@@ -273,8 +273,10 @@ export class PeerCalls {
     assert(payload.length <= limits.peerCallBytesMax, "a reply fits into a frame");
     // The caller receives no reply and times out.
     const lost = (): void => this.#observer.count("peer_replies_lost_total");
-    const ends = { log, from: to, to: from };
-    this.#options.links.send({ kind: "reply", ...ends, call, status, payload }, lost);
+    this.#options.links.send(
+      { kind: "reply", log, from: to, to: from, call, status, payload },
+      lost,
+    );
   }
 }
 

@@ -99,7 +99,7 @@ export class PeerLink implements AsyncDisposable {
   send(message: PeerMessage, onLost?: () => void): void {
     const frame = this.#codec.encode(message);
     assert(frame.bytes <= limits.peerFrameBytesMax, "a message fits into a frame");
-    this.#lanes[laneOf(message)].send(onLost === undefined ? frame : { ...frame, onLost });
+    this.#lanes[laneOf(message)].send({ parts: frame.parts, bytes: frame.bytes, onLost });
   }
 
   /**

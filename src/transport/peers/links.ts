@@ -1,3 +1,4 @@
+import { withFields } from "../../base/index.ts";
 import type { ConfigurationMember } from "../../base/index.ts";
 import type { ReplicaId } from "../../raft/index.ts";
 import * as limits from "../limits.ts";
@@ -16,13 +17,11 @@ export class PeerLinks implements AsyncDisposable {
   #isClosed = false;
 
   constructor(options: PeerLinkOptions) {
-    this.#options = {
-      ...options,
-      onEnded: (member) => {
-        options.onEnded?.(member);
-        for (const listener of this.#listeners) listener(member.replicaId);
-      },
+    const onEnded: PeerLinkOptions["onEnded"] = (member) => {
+      options.onEnded?.(member);
+      for (const listener of this.#listeners) listener(member.replicaId);
     };
+    this.#options = withFields(options, { onEnded });
   }
 
   /** Calls back when a data connection has ended; the result unsubscribes. */

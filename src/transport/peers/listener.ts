@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { silentObserver, systemClock } from "../../base/index.ts";
+import { silentObserver, systemClock, withFields } from "../../base/index.ts";
 import type {
   Clock,
   ConfigurationMember,
@@ -158,7 +158,7 @@ export class PeerListener implements AsyncDisposable {
     const own = this.#options.identity();
     const { log } = this.#options;
     const ends = { log, from: hello.from.replicaId, to: own.replicaId };
-    const greeter = { ...own, log, members: this.#members };
+    const greeter = withFields(own, { log, members: this.#members });
     const refused = checkHello(greeter, hello, role) ?? this.#options.refuses?.(hello);
     if (refused !== undefined) {
       const reason = `${refused.refusal}: ${refused.text}`;

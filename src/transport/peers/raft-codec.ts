@@ -16,6 +16,7 @@ import {
   ProglogError,
   putU32,
   putU64,
+  withFields,
 } from "../../base/index.ts";
 import type { Entry, Message, RaftEnvelope, ReplicaId, Snapshot } from "../../raft/index.ts";
 import * as limits from "../limits.ts";
@@ -208,7 +209,11 @@ export class RaftCodec {
   #withSnapshot(head: Head, { index, term, configuration, data }: Snapshot): Frame {
     const members = encodeConfiguration(configuration);
     const numbers = [index, term, members.length];
-    return sealFrame([headOf({ ...head, numbers }), members, this.#wire.encodeMarker(data)]);
+    return sealFrame([
+      headOf(withFields(head, { numbers })),
+      members,
+      this.#wire.encodeMarker(data),
+    ]);
   }
 
   #snapshot(reader: BodyReader): Snapshot {
