@@ -4,7 +4,7 @@ import tseslint from "typescript-eslint";
 
 const PURE = {
   // What decides must not do: no I/O, no clock, no chance, no waiting.
-  files: ["src/raft/**/*.ts", "src/gossip/**/*.ts", "src/groups/**/*.ts"],
+  files: ["src/raft/**/*.ts", "src/gossip/**/*.ts", "src/groups/**/*.ts", "src/dispatch/**/*.ts"],
   ignores: ["**/*.test.ts"],
   rules: {
     "no-restricted-imports": ["error", { patterns: ["node:*"], paths: builtinModules }],

@@ -4,10 +4,12 @@
  *     bytes       length u32 · bytes
  *     text        the same, in UTF-8; the length 2^32−1 stands for null
  *     short text  length u16 · UTF-8
+ *     varint      a safe integer, as in record batches
  */
 import { assert } from "./assert.ts";
 import { getU32, getU64, putU32, putU64 } from "./bytes.ts";
 import type { ProglogError } from "./errors.ts";
+import { putVarint, VarintReader, varintSize } from "./records/varint.ts";
 import { getUtf8, putUtf8, utf8Length } from "./utf8.ts";
 
 /** The length that stands for null. */
@@ -52,6 +54,11 @@ export class FieldWriter {
   u64(value: number): void {
     const at = this.#reserve(8);
     putU64(this.#bytes, at, value);
+  }
+
+  varint(value: number): void {
+    const at = this.#reserve(varintSize(value));
+    putVarint(this.#bytes, at, value);
   }
 
   text(text: string | null): void {
@@ -132,6 +139,14 @@ export class FieldReader {
   u64(): number {
     const value = getU64(this.#bytes, this.#skip(8));
     if (!Number.isSafeInteger(value)) throw this.malformed("has a number above 2^53");
+    return value;
+  }
+
+  varint(): number {
+    const reader = new VarintReader(this.#bytes, this.#at, this.#bytes.length);
+    const value = reader.read();
+    if (Number.isNaN(value)) throw this.malformed("has an invalid number");
+    this.#at = reader.at;
     return value;
   }
 

@@ -26,6 +26,7 @@ export {
   type WorkerPorts,
 } from "./consumer/ports.ts";
 export type * from "./consumer/work.ts";
+export { Deadlines } from "./deadlines.ts";
 export * from "./deque.ts";
 export * from "./entry.ts";
 export * from "./errors.ts";

@@ -1,5 +1,5 @@
+import { Deadlines } from "../base/index.ts";
 import type { GroupAction, GroupReply } from "./action.ts";
-import { Deadlines } from "./deadlines.ts";
 import type { RequestId, Sender } from "./event.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import { type Member, Members, type Parked } from "./members.ts";

@@ -1,8 +1,7 @@
-import { assert } from "../base/index.ts";
+import { assert, Deadlines } from "../base/index.ts";
 import type { AppendAction, ReplyAction } from "./action.ts";
 import type { GroupHost } from "./context.ts";
 import { GroupCore } from "./core.ts";
-import { Deadlines } from "./deadlines.ts";
 import type { GroupDescription } from "./description.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type { GroupEvent, GroupRequest } from "./event.ts";

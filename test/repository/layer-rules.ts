@@ -19,6 +19,8 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   grpc: ["base", "api", "service", "http"],
   groups: ["base"],
   coordinator: ["base", "service", "groups"],
+  dispatch: ["base"],
+  consumers: ["base", "compression", "service", "dispatch"],
   kafka: ["base", "service", "groups", "coordinator"],
   client: ["base", "compression", "api", "auth"],
   agent: [
@@ -38,6 +40,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "grpc",
     "groups",
     "coordinator",
+    "consumers",
     "kafka",
   ],
   browser: ["base"],

@@ -12,7 +12,7 @@ const loaded: unknown = await import(new URL("../../eslint.config.js", import.me
 const { default: configs } = loaded as { default: Linter.Config[] };
 
 /**
- * The parts of the configuration for these two folders, without the rules that need type
+ * The parts of the configuration for these folders, without the rules that need type
  * information.
  */
 const purity = configs.filter(({ files }) => files?.includes("src/raft/**/*.ts") === true);
@@ -44,11 +44,12 @@ const PLANTED: Readonly<Record<string, string>> = {
   "anything through globalThis": "export const x = globalThis.setTimeout;",
 };
 
-describe("purity of raft and gossip", () => {
+describe("purity of the cores", () => {
   for (const [name, code] of Object.entries(PLANTED)) {
     test(`${name} is rejected`, () => {
-      assert.match(lint("src/raft/planted.ts", code).join(" "), /no-restricted/);
-      assert.match(lint("src/gossip/planted.ts", code).join(" "), /no-restricted/);
+      for (const core of ["raft", "gossip", "groups", "dispatch"]) {
+        assert.match(lint(`src/${core}/planted.ts`, code).join(" "), /no-restricted/);
+      }
     });
   }
 

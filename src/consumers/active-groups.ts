@@ -1,0 +1,136 @@
+import type { Dispatcher, Group } from "../dispatch/index.ts";
+import { GroupRecords, topicDeleted } from "./group-records.ts";
+import * as limits from "./limits.ts";
+import type { Dependencies } from "./options.ts";
+import { Polls } from "./polls.ts";
+import { RecordCache } from "./record-cache.ts";
+
+/** What the driver has of a group that is in use. */
+export interface ActiveGroup {
+  readonly records: GroupRecords;
+  /** The time of each worker's latest call; the oldest first. */
+  readonly workers: Map<string, number>;
+  usedAtMs: number;
+  /** When the topic for dead letters may be created again; Infinity while it is being created. */
+  createAtMs: number;
+}
+
+/** Connects the groups of the core with their topics, polls and workers. An idle group has nothing here. */
+export class ActiveGroups {
+  readonly core: Dispatcher;
+  readonly polls: Polls = new Polls();
+  readonly cache: RecordCache;
+  readonly deps: Dependencies;
+  /** Asks for a round. */
+  readonly onChange: () => void;
+  readonly #active = new Map<Group, ActiveGroup>();
+  #workersCount = 0;
+
+  constructor(core: Dispatcher, deps: Dependencies, onChange: () => void) {
+    this.core = core;
+    this.deps = deps;
+    this.onChange = onChange;
+    this.cache = new RecordCache(deps);
+  }
+
+  get isEmpty(): boolean {
+    return this.#active.size === 0;
+  }
+
+  peek(group: Group): ActiveGroup | undefined {
+    return this.#active.get(group);
+  }
+
+  use(group: Group): ActiveGroup {
+    let active = this.#active.get(group);
+    if (active === undefined) {
+      const records = new GroupRecords(group, this.cache, this.deps, this.onChange);
+      active = { records, workers: new Map(), usedAtMs: 0, createAtMs: 0 };
+      this.#active.set(group, active);
+    }
+    active.usedAtMs = this.deps.clock.monotonic();
+    return active;
+  }
+
+  noteCall(group: Group, worker: string): void {
+    const { workers, usedAtMs } = this.use(group);
+    if (workers.delete(worker)) this.#workersCount -= 1;
+    if (worker === "" || this.#workersCount >= limits.workersListedMax) return;
+    workers.set(worker, usedAtMs);
+    this.#workersCount += 1;
+  }
+
+  /** Wakes the group when its topic has new records for a poll. */
+  watch(group: Group): void {
+    this.use(group).records.watch(() => {
+      if (this.polls.of(group).size === 0) return;
+      group.wake();
+      this.onChange();
+    });
+  }
+
+  /** The group, unless its topic is deleted. Changes nothing. */
+  find(name: string, topic: string): Group | undefined {
+    const group = this.core.get(name, topic);
+    return group !== undefined && this.hasTopic(group) ? group : undefined;
+  }
+
+  hasTopic({ topicId }: Group): boolean {
+    return this.deps.topics.withId(topicId) !== undefined;
+  }
+
+  /**
+   * Follows the deletion of the group's topics. The progress in a deleted topic means nothing to a new
+   * one, which has another id. Returns whether the group still exists. Call it within a round.
+   */
+  refresh(group: Group): boolean {
+    if (group.isDeleted) return false;
+    if (!this.hasTopic(group)) {
+      for (const call of this.polls.of(group)) this.polls.fail(call, topicDeleted(group.topic));
+      this.delete(group);
+      return false;
+    }
+    const { redriveTopicId } = group.dead;
+    if (redriveTopicId !== 0 && this.deps.topics.withId(redriveTopicId) === undefined) {
+      this.core.forgetRedrive(group);
+      group.wake();
+    }
+    return true;
+  }
+
+  delete(group: Group): void {
+    this.#forget(group);
+    this.core.delete(group);
+  }
+
+  /** Topics do not report their deletion or their new partitions. Call it within a round. */
+  sweep(nowMs: number): void {
+    const { core, polls } = this;
+    for (const group of core.all()) if (core.context.changes.hasRoom) this.refresh(group);
+    const sinceMs = nowMs - limits.workerListedMs;
+    for (const [group, { records, workers, usedAtMs }] of this.#active) {
+      for (const [worker, atMs] of workers) {
+        if (atMs > sinceMs) break;
+        workers.delete(worker);
+        this.#workersCount -= 1;
+      }
+      if (polls.of(group).size > 0) {
+        const count = this.deps.topics.withId(group.topicId)?.partitionCount ?? 0;
+        if (count > group.partitions.length) group.wake();
+      } else if (usedAtMs <= sinceMs) this.#forget(group);
+      else if (usedAtMs <= nowMs - limits.consumerSweepMs) records.unwatch();
+    }
+  }
+
+  close(): void {
+    for (const group of this.#active.keys()) this.#forget(group);
+    this.cache.close();
+  }
+
+  #forget(group: Group): void {
+    const active = this.#active.get(group);
+    active?.records.unwatch();
+    this.#workersCount -= active?.workers.size ?? 0;
+    this.#active.delete(group);
+  }
+}

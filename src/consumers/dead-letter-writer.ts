@@ -1,0 +1,87 @@
+/**
+ * Writes dead letters. A lane is marked first, and advances in the entry with the copy of its record. So
+ * no failure, of the server or of the letters' topic, loses the record or copies it twice.
+ */
+import { ProglogError } from "../base/index.ts";
+import { isUnreadable } from "../compression/index.ts";
+import { finish, place } from "../dispatch/index.ts";
+import type { Group } from "../dispatch/index.ts";
+import { createByAppend, failureOf } from "../service/index.ts";
+import type { Topics } from "../service/index.ts";
+import type { ActiveGroups } from "./active-groups.ts";
+import type { Attachments } from "./attachments.ts";
+import { deadLetterOf, deadTopicOf } from "./dead-letter.ts";
+import * as limits from "./limits.ts";
+
+/** Returns the number of steps. If lanes remain, the group is woken again. */
+export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Attachments): number {
+  if (group.doomed.first === undefined) return 0;
+  const topic = deadTopicOf(group);
+  if (groups.deps.topics.named(topic) === undefined) {
+    createInBackground(groups, group);
+    return 0;
+  }
+  const { records } = groups.use(group);
+  const { changes, nowMs } = group.context;
+  let steps = 0;
+  for (let lane = group.doomed.first; lane !== undefined; lane = group.doomed.first) {
+    const found = records.of(lane.source).recordAt(lane.from, "front");
+    if (found === undefined) break;
+    if (found.kind === "unreadable" && !isLasting(found.error)) {
+      group.wakeAt(nowMs + limits.unreadableRetryMs);
+      break;
+    }
+    const letters =
+      found.kind === "gone" ? [] : [{ topic, partition: 0, record: deadLetterOf(lane, found) }];
+    steps += limits.stepsPerCall;
+    if (steps > limits.groupStepsPerTurn || !changes.hasRoom || !entry.fit(letters)) {
+      group.wake();
+      break;
+    }
+    entry.add(letters);
+    finish(lane, lane.from + 1, found.kind === "gone" ? "skipped" : "dead");
+    place(lane);
+  }
+  return steps;
+}
+
+/** The topic counts for the subject of the group. */
+export async function createDeadTopic(topics: Topics, group: Group): Promise<void> {
+  const topic = deadTopicOf(group);
+  if (topics.named(topic) !== undefined) return;
+  const origin = group.owner === "" ? undefined : { subject: group.owner, deadlineMs: undefined };
+  await createByAppend(topics, topic, origin);
+  await topics.readBarrier();
+  if (topics.named(topic) !== undefined) return;
+  throw new ProglogError("UNAVAILABLE", `the topic "${topic}" was deleted again: try again`);
+}
+
+/** Apart from the entry of the state, which must not fail if there is no room for a topic. */
+function createInBackground(groups: ActiveGroups, group: Group): void {
+  const { topics, clock, observer } = groups.deps;
+  const active = groups.use(group);
+  if (group.context.nowMs < active.createAtMs) {
+    group.wakeAt(active.createAtMs);
+    return;
+  }
+  active.createAtMs = Infinity;
+  const end = (pauseMs: number): void => {
+    active.createAtMs = clock.monotonic() + pauseMs;
+    group.wake();
+    groups.onChange();
+  };
+  createDeadTopic(topics, group).then(
+    () => end(0),
+    (caught: unknown) => {
+      const { message: reason } = failureOf(caught);
+      const fields = { group: group.name, deadTopic: deadTopicOf(group), reason };
+      observer.log("error", "consumer.dead-topic-failed", fields);
+      end(limits.unreadableRetryMs);
+    },
+  );
+}
+
+/** Such a record gets a letter without content, from which a redrive finds it again. */
+function isLasting(error: ProglogError): boolean {
+  return error.code === "DATA_LOSS" || isUnreadable(error);
+}

@@ -1,0 +1,38 @@
+import type { Clock, Observer, Random } from "../base/index.ts";
+import type { Meter, Topics } from "../service/index.ts";
+
+/** Like `inflateBatch` of `compression`. */
+export type InflateBatch = (
+  batch: Uint8Array,
+  bytesMax: number,
+) => Promise<{ readonly records: Uint8Array }>;
+
+export interface ConsumersOptions {
+  /** The term is that of `topics.servers()`. */
+  readonly topics: Topics;
+  /** Deletes the records of `CONSUMERS_TOPIC` below an offset. */
+  readonly deleteBefore: (offset: number) => Promise<unknown>;
+  /** Calls back when another server may lead. Returns a function that unsubscribes. */
+  readonly onLeaderChange: (listener: () => void) => () => void;
+  /** Asked before the first group with a name is created. Meanwhile, `topicsOf` has the name. */
+  readonly isKafkaGroup: (name: string) => Promise<boolean>;
+  readonly clock: Clock;
+  readonly observer: Observer;
+  /** Default: `systemRandom`. */
+  readonly random?: Random | undefined;
+  /** Runs a task in a later turn of the event loop. Default: `setImmediate`. */
+  readonly schedule?: ((task: () => void) => void) | undefined;
+  /** Default: `inflateBatch`. */
+  readonly inflate?: InflateBatch | undefined;
+  /** Counts the cached records. Default: the meter of the process. */
+  readonly meter?: Meter | undefined;
+}
+
+/** The options with their defaults. */
+export type Dependencies = {
+  readonly [Name in keyof ConsumersOptions]-?: NonNullable<ConsumersOptions[Name]>;
+};
+
+export function nextTurn({ schedule }: Pick<Dependencies, "schedule">): Promise<void> {
+  return new Promise((resolve) => schedule(resolve));
+}

@@ -1,0 +1,151 @@
+/** How far a group is, for its workers and for operators. The group's topic must exist. */
+import { DEAD_LETTERS, lowestOf } from "../dispatch/index.ts";
+import type { Group, Lane, Source } from "../dispatch/index.ts";
+import { findPartition } from "../service/index.ts";
+import type {
+  ConsumerDescription,
+  ConsumerLane,
+  ConsumerPartition,
+  ConsumerSummary,
+  PartitionReader,
+  Topics,
+} from "../service/index.ts";
+import type { ActiveGroups } from "./active-groups.ts";
+import { deadTopicOf } from "./dead-letter.ts";
+import * as limits from "./limits.ts";
+
+type Offsets = Pick<PartitionReader, "lowestOffset" | "highWatermark">;
+
+/** The unfinished records, with those of a redrive. */
+export function lagOf(topics: Topics, group: Group): number {
+  let lag = 0;
+  for (const [partition, log] of partitionsOf(topics, group).entries()) {
+    lag += lagIn(group.partitions[partition], log);
+  }
+  const { dead } = group;
+  const letters = dead.redriveTo === 0 ? undefined : lettersOf(topics, group);
+  if (letters?.topicId !== dead.redriveTopicId) return lag;
+  return lag + lagIn(dead, { lowestOffset: letters.lowestOffset, highWatermark: dead.redriveTo });
+}
+
+export function lettersOf(topics: Topics, group: Group): PartitionReader | undefined {
+  return topics.partition({ topic: deadTopicOf(group), partition: 0 });
+}
+
+export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
+  const { topics, clock } = groups.deps;
+  const wallMs = clock.now();
+  let leasedRecords = 0;
+  let waitingLanes = 0;
+  let oldestAgeMs = 0;
+  let skippedRecords = 0;
+  for (const source of group.sources) {
+    skippedRecords += source.skipped;
+    for (const lane of source.lanes.values()) {
+      if (lane.lease !== undefined) leasedRecords += Math.max(0, lane.lease.to - lane.from);
+      else if (isWaiting(lane)) waitingLanes += 1;
+      oldestAgeMs = Math.max(oldestAgeMs, ageOf(lane, wallMs));
+    }
+  }
+  // The cursor of a group without workers has not passed these yet.
+  for (const [partition, { lowestOffset }] of partitionsOf(topics, group).entries()) {
+    skippedRecords += Math.max(0, lowestOffset - (group.partitions[partition]?.cursor ?? 0));
+  }
+  return {
+    group: group.name,
+    topic: group.topic,
+    order: group.order,
+    owner: group.owner,
+    sizeBytes: (1 + group.partitions.length + group.laneCount) * limits.storedValueBytes,
+    workers: workersOf(groups, group),
+    lagRecords: lagOf(topics, group),
+    leasedRecords,
+    waitingLanes,
+    oldestAgeMs,
+    deadTopic: deadTopicOf(group),
+    deadRecords: deadRecordsOf(topics, group),
+    skippedRecords,
+  };
+}
+
+export function descriptionOf(
+  groups: ActiveGroups,
+  group: Group,
+  lanesMax: number,
+): ConsumerDescription {
+  const { topics, clock } = groups.deps;
+  const records = groups.peek(group)?.records;
+  const partitions = partitionsOf(topics, group).map((log, partition): ConsumerPartition => {
+    const source = group.partitions[partition];
+    return {
+      partition,
+      committed: Math.max(log.lowestOffset, source === undefined ? 0 : lowestOf(source)),
+      end: log.highWatermark,
+      lagRecords: lagIn(source, log),
+      problem: records?.problemOf(partition),
+    };
+  });
+  const shown = group.sources
+    .flatMap(({ lanes }) => [...lanes.values()])
+    .filter((lane) => lane.hasFront && (lane.lease !== undefined || isWaiting(lane)))
+    .sort((one, other) => (one.sinceMs || Infinity) - (other.sinceMs || Infinity) || 0);
+  const wallMs = clock.now();
+  const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(lane, wallMs));
+  const omittedLanes = shown.length - lanes.length;
+  return Object.assign(summaryOf(groups, group), { partitions, lanes, omittedLanes });
+}
+
+/** The name of the topic that a source reads. */
+export function topicOf({ group, partition }: Source): string {
+  return partition === DEAD_LETTERS ? deadTopicOf(group) : group.topic;
+}
+
+function partitionsOf(topics: Topics, { topic, topicId }: Group): PartitionReader[] {
+  const length = topics.withId(topicId)?.partitionCount ?? 0;
+  return Array.from({ length }, (_, partition) => findPartition(topics, { topic, partition }));
+}
+
+/** `source` is undefined for a partition that is newer than the group's latest poll. */
+function lagIn(source: Source | undefined, { lowestOffset, highWatermark }: Offsets): number {
+  const cursor = Math.max(source?.cursor ?? 0, lowestOffset);
+  const pending = Math.min(source?.pending ?? 0, cursor - lowestOffset);
+  return Math.max(0, highWatermark - cursor) + pending;
+}
+
+function deadRecordsOf(topics: Topics, group: Group): number {
+  const letters = lettersOf(topics, group);
+  if (letters === undefined) return 0;
+  const covered = letters.topicId === group.dead.redriveTopicId ? group.dead.redriveTo : 0;
+  return letters.highWatermark - Math.max(covered, letters.lowestOffset);
+}
+
+function workersOf(groups: ActiveGroups, group: Group): string[] {
+  const polling = Array.from(groups.polls.of(group), ({ poll }) => poll.worker);
+  const recent = groups.peek(group)?.workers.keys() ?? [];
+  const workers = new Set([...group.holders.keys(), ...polling, ...recent]);
+  workers.delete("");
+  return [...workers];
+}
+
+function isWaiting({ failures, expiries, notBeforeMs, isDoomed }: Lane): boolean {
+  return failures + expiries + notBeforeMs > 0 || isDoomed;
+}
+
+function ageOf({ sinceMs }: Lane, wallMs: number): number {
+  return sinceMs === 0 ? 0 : Math.max(0, Math.floor(wallMs - sinceMs));
+}
+
+function laneOf(lane: Lane, wallMs: number): ConsumerLane {
+  const { source, lease } = lane;
+  return {
+    topic: topicOf(source),
+    partition: Math.max(0, source.partition),
+    offset: lane.from,
+    worker: lease?.grant.worker,
+    failures: lane.failures,
+    expiries: lane.expiries,
+    waitMs: lease === undefined ? Math.max(0, Math.ceil(lane.notBeforeMs - wallMs)) : 0,
+    ageMs: ageOf(lane, wallMs),
+    error: lane.error,
+  };
+}

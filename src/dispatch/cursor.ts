@@ -1,0 +1,63 @@
+/** The cursor of a source passes each record once, and gives it to the lane of its key. */
+import { addRecord, countSkipped, hasRoomForLane, laneKeyOf, openLane } from "./lanes.ts";
+import * as limits from "./limits.ts";
+import { indexAt } from "./records.ts";
+import type { SourceRecords } from "./records.ts";
+import type { Lane, Source } from "./state.ts";
+
+/** The work that a group may still do in this turn of the event loop. */
+export interface Budget {
+  steps: number;
+}
+
+/**
+ * Advances until a record opens a lane, and returns that lane, which has no place yet. Otherwise
+ * returns why it has stopped.
+ */
+export function advance(
+  source: Source,
+  records: SourceRecords,
+  budget: Budget,
+): Lane | "end" | "reading" | "paused" {
+  const { group, lanes } = source;
+  const { changes, nowMs } = group.context;
+  // In this order, the cursor advances with the runs of the one lane.
+  if (group.order === "partition" && lanes.size > 0) return "end";
+  const { lowest, end } = records;
+  skipTo(source, Math.min(lowest, end));
+  while (source.cursor < end) {
+    const range = records.keysAt(source.cursor, "cursor");
+    if (range === undefined) return "reading";
+    const { offsets, keys } = range;
+    for (let at = indexAt(range, source.cursor); at < offsets.length; at++) {
+      const offset = offsets[at] as number;
+      if (offset >= end) break;
+      if (--budget.steps < 0 || !changes.hasRoom) return "paused";
+      if (offset > source.cursor) skipTo(source, offset);
+      const key = laneKeyOf(group, offset, keys[at] as number);
+      const known = lanes.get(key);
+      if (known === undefined && !hasRoomForLane(group)) {
+        // Other groups do not wake this one when they make room.
+        group.wakeAt(nowMs + limits.laneRoomCheckMs);
+        return "end";
+      }
+      source.cursor = offset + 1;
+      if (known === undefined) {
+        const lane = openLane(source, key, offset);
+        changes.lane(lane);
+        return lane;
+      }
+      addRecord(known, offset);
+    }
+    skipTo(source, Math.min(range.to, end));
+    if (--budget.steps < 0) return "paused";
+  }
+  return "end";
+}
+
+/** Passes offsets that have no record any more. */
+function skipTo(source: Source, offset: number): void {
+  if (offset <= source.cursor) return;
+  countSkipped(source, offset - source.cursor);
+  source.cursor = offset;
+}

@@ -1,0 +1,48 @@
+/** The records of a partition as the core sees them. The driver reads them, and answers from memory. */
+import type { LeasedRecord, ProglogError } from "../base/index.ts";
+
+/** In place of the hash of a key. */
+export const NO_KEY = -1;
+
+/** The records in a range of offsets. Offsets that are missing were erased or removed. */
+export interface KeyRange {
+  readonly from: number;
+  readonly to: number;
+  /** In ascending order. */
+  readonly offsets: readonly number[];
+  /** For each of `offsets`, the result of `hashBytes` for its key, or `NO_KEY`. */
+  readonly keys: readonly number[];
+}
+
+export type Found =
+  /** `bytes` is its size in an answer. */
+  | { readonly kind: "record"; readonly record: LeasedRecord; readonly bytes: number }
+  /** It exists, but no answer can have it. `record` lacks its value. */
+  | { readonly kind: "unfit"; readonly record: LeasedRecord; readonly reason: string }
+  | { readonly kind: "gone" }
+  | { readonly kind: "unreadable"; readonly error: ProglogError };
+
+/** What a read is for. Each purpose has one read at a time, so that none waits for another. */
+export type Purpose = "cursor" | "scan" | "front";
+
+/** A lookup returns undefined if it must wait. The driver wakes the group when it should ask again. */
+export interface SourceRecords {
+  readonly lowest: number;
+  /** The offset after the last record that the group is to handle. */
+  readonly end: number;
+  /** A range that includes `offset`, which is from `lowest` and below `end`. */
+  keysAt(offset: number, purpose: Purpose): KeyRange | undefined;
+  recordAt(offset: number, purpose: Purpose): Found | undefined;
+}
+
+/** The position of the first record at or after an offset. */
+export function indexAt({ from, offsets }: KeyRange, offset: number): number {
+  if (offsets[offset - from] === offset) return offset - from;
+  let low = 0;
+  for (let high = offsets.length; low < high;) {
+    const middle = (low + high) >>> 1;
+    if ((offsets[middle] as number) < offset) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

@@ -1,0 +1,62 @@
+/**
+ * Finds the records of lanes that are behind: lanes with more records than they remember, and lanes of
+ * an earlier leader, of which only the number of records is stored.
+ */
+import type { Budget } from "./cursor.ts";
+import { countSkipped, place, remember } from "./lanes.ts";
+import type { KeyRange, SourceRecords } from "./records.ts";
+import type { Lane, Source } from "./state.ts";
+
+/**
+ * Reads one range of records for a lane without a front, and serves all lanes that are behind within
+ * it. Returns false if the records are not in memory.
+ */
+export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boolean {
+  const { source } = lane;
+  lane.scanFrom = Math.max(lane.scanFrom, records.lowest);
+  budget.steps -= 1;
+  if (lane.scanFrom >= source.cursor) {
+    giveUp(lane);
+    return true;
+  }
+  const range = records.keysAt(lane.scanFrom, "scan");
+  if (range === undefined) return false;
+  budget.steps -= range.offsets.length + source.behind.size;
+  scan(source, range, records.lowest);
+  return true;
+}
+
+function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: number): void {
+  const end = Math.min(to, source.cursor);
+  // A lane before this range may have records that the scan has not passed.
+  const isServed = ({ scanFrom }: Lane): boolean => Math.max(scanFrom, lowest) >= from;
+  const full = new Set<Lane>();
+  for (let at = 0; at < offsets.length; at++) {
+    const offset = offsets[at] as number;
+    if (offset >= end) break;
+    const lane = source.lanes.get(keys[at] as number);
+    // A record without a key has a lane of its own, which is never behind.
+    if (lane === undefined || lane.known >= lane.count || offset < lane.scanFrom) continue;
+    if (!isServed(lane) || full.has(lane)) continue;
+    const hadFront = lane.hasFront;
+    if (!remember(lane, offset)) {
+      lane.scanFrom = offset;
+      full.add(lane);
+    } else if (!hadFront) {
+      place(lane);
+    }
+  }
+  for (const lane of source.behind) {
+    if (lane.known >= lane.count) source.behind.delete(lane);
+    else if (isServed(lane) && !full.has(lane)) lane.scanFrom = Math.max(lane.scanFrom, end);
+  }
+}
+
+/** The lane's remaining records were removed or erased after the cursor had counted them. */
+function giveUp(lane: Lane): void {
+  const { source } = lane;
+  countSkipped(source, lane.count);
+  source.pending -= lane.count;
+  lane.count = 0;
+  place(lane);
+}
