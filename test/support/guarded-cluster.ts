@@ -50,11 +50,13 @@ export async function startGuarded(
   const events: (Fields & { readonly event: string })[] = [];
   const log = (_level: string, event: string, fields: Fields = {}): void =>
     void events.push({ ...fields, event });
+  const policyFiles: string[] = [];
   const cluster = await startCluster(t, servers, {
     settings: { kafkaPort: "auto", kafkaGroupDelay: 0, fsync: "relaxed" },
     settingsFor: (at) => {
       const settings = secure.settingsFor(at);
       writeFileSync(settings.aclPolicyFile ?? "", policy);
+      policyFiles.push(settings.aclPolicyFile ?? "");
       if (model !== undefined) writeFileSync(settings.aclModelFile ?? "", model);
       return settings;
     },
@@ -104,7 +106,7 @@ export async function startGuarded(
       },
     };
   };
-  return { cluster, events, as };
+  return { cluster, events, policyFiles, as };
 }
 
 /** On the wire, all kinds of calls are streams. The first answer ends the call. */

@@ -1,6 +1,7 @@
 /** Three servers of version 0.2.0 are upgraded and go back, while clients of all kinds use them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { ProglogError } from "../../../src/base/index.ts";
 import { ClusterClient, connect } from "../../../src/client/index.ts";
 import { makeFolder } from "../../support/program.ts";
 import { KafkaProgram, needsClients } from "../kafka/kafka-clients.ts";
@@ -67,7 +68,18 @@ test(
       topics.push(name);
     };
 
-    await replaceAll(cluster, PRESENT, progress, administer);
+    /** A consumer would raise the feature level, and there would be no way back. */
+    const refuseConsumers = async (at: number, rest: readonly number[]): Promise<void> => {
+      await administer(at);
+      if (rest.length === 0) return;
+      const url = `http://${addresses[at] ?? ""}/v1/work?topic=orders&group=workers`;
+      const answer = await fetch(url, { method: "POST", body: '{"max_leases":1}' });
+      const { error } = (await answer.json()) as { error: ProglogError };
+      assert.match(error.message, /^consumers need a newer version of proglog on /);
+      assert.equal(error.details["servers"]?.split(",").length, rest.length, error.message);
+    };
+
+    await replaceAll(cluster, PRESENT, progress, refuseConsumers);
     await replaceAll(cluster, released, progress, administer);
 
     await Promise.all([old.finish(), present.finish(), stopLoad(program, cluster, "orders")]);
