@@ -49,7 +49,11 @@ export class WorkRouter implements WorkControl {
     const local: WorkControl = { work: (request, caller) => this.#decide(request, caller) };
     this.#receiver = new WorkReceiver(calls, local, clock);
     this.#polls = new HeldPolls(topics, clock);
-    this.#unsubscribe = replica.onChange(() => this.#followLeader());
+    this.#unsubscribe = replica.onChange(() => {
+      this.#followLeader();
+      if (!replica.decides && replica.leader === undefined) return;
+      for (const resume of this.#paused) resume();
+    });
   }
 
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
@@ -145,11 +149,10 @@ export class WorkRouter implements WorkControl {
       replaced: controller.signal,
       replace: () => controller.abort(),
     };
-    for (const resume of this.#paused) resume();
     this.#polls.wake(decides ? Infinity : 1);
   }
 
-  /** Until there is another leader, or for a short time, because the same one may be elected again. */
+  /** Until the next change with a known leader, or for a short time, after which a connection may be back. */
   #pause(signal: AbortSignal | undefined): Promise<void> {
     if (signal?.aborted === true) return Promise.resolve();
     return new Promise((resolve) => {
