@@ -1,9 +1,7 @@
 import { setFlagsFromString } from "node:v8";
-import { silentObserver, systemClock } from "../base/index.ts";
+import { silentObserver } from "../base/index.ts";
 import type { ProglogError } from "../base/index.ts";
-import { GroupService } from "../coordinator/index.ts";
 import type { Profile } from "../gossip/index.ts";
-import { decodeAssignment } from "../kafka/index.ts";
 import type { Disk } from "../log/index.ts";
 import type { Membership } from "../membership/index.ts";
 import type { Replica, ReplicaTiming } from "../replica/index.ts";
@@ -20,6 +18,7 @@ import { warnOfFormerDataDir } from "./config/default-data-dir.ts";
 import { defaultNodeName } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import { openDataLog } from "./data-log.ts";
+import { startGroups } from "./groups.ts";
 import { Listeners, HealthListener } from "./listeners.ts";
 import type { KafkaListener } from "./listeners.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
@@ -192,18 +191,15 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const tails = new Tails(topics);
   const leaderless = new Leaderless(replica, tails);
   stops.started(() => leaderless.close());
-  const groups = new GroupService({
-    topics,
-    control: cluster.control,
-    onLeaderChange: (listener) => replica.onChange(listener),
-    initialDelayMs: config.kafkaGroupDelay,
-    decodeAssignment,
-    clock: systemClock,
-    observer,
-  });
-  cluster.manageGroups(groups.admin);
+  const {
+    groups,
+    work,
+    rewrite,
+    close: closeGroups,
+  } = startGroups(config, cluster, topics, observer);
+  stops.started(closeGroups);
   collectLag = () => groups.updateMetrics();
-  rewriteGroups = () => groups.rewrite();
+  rewriteGroups = rewrite;
   const listeners = new Listeners(config, {
     tails,
     name,
@@ -214,6 +210,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
     kafkaOf: (name) => cluster.kafkaOf(name),
     kafkaListener: options.kafkaListener,
     groups,
+    work,
     observer,
     readiness: () => status.readiness,
     calls: observesCalls ? observer : undefined,

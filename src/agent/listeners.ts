@@ -27,7 +27,7 @@ export interface KafkaListener {
   readonly advertisedHost: string;
 }
 
-interface ListenersOptions extends Pick<HttpGatewayOptions, "readiness" | "metrics"> {
+interface ListenersOptions extends Pick<HttpGatewayOptions, "readiness" | "metrics" | "work"> {
   readonly tails: Tails;
   /** The name of this server. */
   readonly name: string;
@@ -86,7 +86,7 @@ export class Listeners {
     this.#security = options.security;
     this.#peers = options.peers;
     this.#groups = options.groups;
-    const { tails, name, observer, calls, control } = options;
+    const { tails, name, observer, calls, control, work } = options;
     const { gate } = options.security;
     const external: ExternalPort = {
       isAt: (port) => port !== undefined && port === this.#externalPort,
@@ -100,7 +100,17 @@ export class Listeners {
       allowedHosts: acceptedHosts(config),
     });
     const http = this.#gateway.receiveStream;
-    this.#grpc = new GrpcServer({ tails, name, observer, calls, gate, control, external, http });
+    this.#grpc = new GrpcServer({
+      tails,
+      name,
+      observer,
+      calls,
+      gate,
+      control,
+      work,
+      external,
+      http,
+    });
     this.#grpc.setServing(false);
     this.#kafka = new KafkaServer({
       topics: tails.topics,

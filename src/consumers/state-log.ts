@@ -1,4 +1,10 @@
-import { batchEndOffset, CONSUMERS_TOPIC, decodeBatch, encodeBatch } from "../base/index.ts";
+import {
+  batchEndOffset,
+  CONSUMERS_TOPIC,
+  decodeBatch,
+  encodeBatch,
+  isInternalName,
+} from "../base/index.ts";
 import type { TargetedBatch } from "../base/index.ts";
 import { Dispatcher, replay } from "../dispatch/index.ts";
 import type { StoredGroups } from "../dispatch/index.ts";
@@ -53,7 +59,8 @@ export class StateLog {
   async #read(signal: AbortSignal): Promise<StoredGroups> {
     const stored: StoredGroups = new Map();
     const log = this.#deps.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 });
-    if (log === undefined) return stored;
+    // A user's topic with this name has no state. The ports refuse workers while it exists.
+    if (log === undefined || !isInternalName(CONSUMERS_TOPIC, this.#deps.topics)) return stored;
     this.exists = true;
     this.next = log.lowestOffset;
     while (this.next < log.highWatermark) {

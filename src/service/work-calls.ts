@@ -1,7 +1,6 @@
 /** What gRPC and HTTP do around the call of a worker: permissions, the end of a wait, and memory. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { invalid } from "../api/index.ts";
-import { isInternalName, ProglogError, systemClock } from "../base/index.ts";
+import { ProglogError, systemClock } from "../base/index.ts";
 import type { Clock, WorkRefusal, WorkRequest, WorkResponse, WorkResult } from "../base/index.ts";
 import type { CallAccess } from "./access/call-access.ts";
 import type { Gate } from "./access/gate.ts";
@@ -74,12 +73,12 @@ export class WorkCalls {
     if (control === undefined) {
       throw new ProglogError("UNKNOWN_METHOD", "this server has no consumers");
     }
-    checkRequest(request);
     holding?.hold(objectBytesOf(request));
     const hasOutputs = request.results.some(({ outputs }) => outputs !== undefined);
-    const { allowed, denied } = hasOutputs
-      ? await failDenied(request, access)
-      : { allowed: request, denied: [] };
+    const { allowed, denied } =
+      access !== undefined && hasOutputs
+        ? await failDenied(request, access)
+        : { allowed: request, denied: [] };
     if (this.#stopped !== undefined) throw this.#stopped;
     const subject = access?.caller.subject ?? "";
     const response = isPoll(request)
@@ -155,27 +154,12 @@ export class WorkCalls {
   }
 }
 
-/** What a follower or the permissions rely on. The leader checks the rest. */
-function checkRequest({ topic, waitMs, results }: WorkRequest): void {
-  if (waitMs > limits.workWaitMsMax) {
-    throw invalid(`wait_ms is ${waitMs}: a call can wait at most ${limits.workWaitMsMax} ms`);
-  }
-  for (const { outcome, outputs = [] } of results) {
-    if (outcome === "done" || outputs.length === 0) continue;
-    throw invalid(`a result with the outcome "${outcome}" has outputs: only "done" can have some`);
-  }
-  // Each lease changes the state, so its consumer would never come to an end.
-  if (isInternalName(topic)) {
-    throw invalid(`"${topic}" is reserved for the server's state, and cannot have consumers`);
-  }
-}
-
 /** Turns each result with an output that the caller may not append into a failure. */
 async function failDenied(
   request: WorkRequest,
-  access: CallAccess | undefined,
+  access: CallAccess,
 ): Promise<{ readonly allowed: WorkRequest; readonly denied: readonly WorkRefusal[] }> {
-  const producer = access?.withPermission(OPERATIONS.produce);
+  const producer = access.withPermission(OPERATIONS.produce);
   const decided = new Map<string, ProglogError | undefined>();
   const denied: WorkRefusal[] = [];
   const results: WorkResult[] = [];
@@ -183,7 +167,7 @@ async function failDenied(
     let error: ProglogError | undefined;
     for (const { topic } of result.outputs ?? []) {
       if (!decided.has(topic)) {
-        decided.set(topic, producer?.refusal(topic) ?? internalRefusal(topic));
+        decided.set(topic, producer.refusal(topic));
         if (decided.size % limits.policyDecisionsPerTurn === 0) await nextTurn();
       }
       error = decided.get(topic);
@@ -197,11 +181,6 @@ async function failDenied(
     allowed: denied.length === 0 ? request : Object.assign({}, request, { results }),
     denied,
   };
-}
-
-function internalRefusal(topic: string): ProglogError | undefined {
-  if (!isInternalName(topic)) return undefined;
-  return invalid(`clients cannot change "${topic}", where the server stores consumer groups`);
 }
 
 /** The answer with the refusals of this port, and without names of topics that the caller may not see. */

@@ -99,7 +99,7 @@ test("a user's topic with the name of the state stays whole, until the user dele
   {
     // Like release 0.2.0, an embedded log has no consumers.
     await using log = await openLog(directory);
-    await log.topic(CONSUMERS_TOPIC).append({ value: "mine" });
+    await log.topic(CONSUMERS_TOPIC).append([{ value: "mine" }]);
   }
   const agent = await cluster.start(0);
   await cluster.untilLed();
@@ -117,5 +117,5 @@ test("a user's topic with the name of the state stays whole, until the user dele
   await assert.rejects(client.topic(CONSUMERS_TOPIC).produce({ value: "a" }), /cannot change/);
   await agent.close();
   await using log = await openLog(directory);
-  await log.topic("orders").append({ value: "an embedded log opens level 2" });
+  await log.topic("orders").append([{ value: "an embedded log opens level 2" }]);
 });

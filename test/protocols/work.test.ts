@@ -53,7 +53,7 @@ test("workers over HTTP and gRPC", async (t) => {
         [{}, /no topic "order"; did you mean/, "topic=order&group=billing"],
         [{}, /group/, "topic=orders&group=a.b"],
         [{}, /group/, "topic=orders&group="],
-        [{}, /cannot have consumers/, `topic=${CONSUMERS_TOPIC}&group=g`],
+        [{}, /which is internal/, `topic=${CONSUMERS_TOPIC}&group=g`],
         [[], /must be an object/],
         [{ max_lease: 1 }, /did you mean "max_leases"/],
         [{ max_leases: 1_001 }, /"max_leases" must be a whole number from 0 to 1000/],

@@ -6,6 +6,7 @@ import {
   ProglogError,
 } from "../../base/index.ts";
 import type { Clock, WorkRequest, WorkResponse } from "../../base/index.ts";
+import { checkWorkRequest } from "../../consumers/index.ts";
 import { needsUpgrade } from "../../replica/index.ts";
 import type { AppendGate, Replica } from "../../replica/index.ts";
 import { isPoll } from "../../service/index.ts";
@@ -59,6 +60,8 @@ export class WorkRouter implements WorkControl {
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
     const { replica, appendDrain, clock } = this.#deps;
     const { subject, signal } = caller;
+    // The leader does not see the wait of a forwarded call.
+    if (!replica.decides) checkWorkRequest(request);
     const endMs = clock.monotonic() + (isPoll(request) ? request.waitMs : 0);
     this.#polls.endRepeated(request, subject);
     let asked = request;
