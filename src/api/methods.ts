@@ -81,15 +81,9 @@ export const CLUSTER_METHODS: Readonly<Record<ControlMethodName, LogMethod>> = O
 export const METHODS: Readonly<Record<LogMethodName | ControlMethodName, LogMethod>> =
   Object.freeze({ ...LOG_METHODS, ...CLUSTER_METHODS });
 
-/**
- * `log/v1/log.proto` as a serialized google.protobuf.FileDescriptorProto, for the reflection
- * service.
- */
-export const LOG_FILE_DESCRIPTOR: Buffer = Buffer.from(
-  toBinary(FileDescriptorProtoSchema, file_log_v1_log.proto),
-);
-
-/** The same for `cluster/v1/cluster.proto`. */
-export const CLUSTER_FILE_DESCRIPTOR: Buffer = Buffer.from(
-  toBinary(FileDescriptorProtoSchema, file_cluster_v1_cluster.proto),
-);
+/** The serialized descriptors of `log.proto` and `cluster.proto`, for gRPC's reflection. */
+export function fileDescriptors(): Buffer[] {
+  return [file_log_v1_log, file_cluster_v1_cluster].map(({ proto }) =>
+    Buffer.from(toBinary(FileDescriptorProtoSchema, proto)),
+  );
+}

@@ -1,33 +1,26 @@
-import { createRequire } from "node:module";
-import type { Server, ServerWritableStream } from "@grpc/grpc-js";
-import type * as Library from "grpc-health-check";
-import { LOG_SERVICE } from "../api/index.ts";
-import { withFields } from "../base/index.ts";
-import { addLazyService } from "./lazy-service.ts";
+import { status } from "@grpc/grpc-js";
+import type {
+  sendUnaryData,
+  Server,
+  ServerUnaryCall,
+  ServerWritableStream,
+  ServiceDefinition,
+} from "@grpc/grpc-js";
+import { HEALTH_METHODS, LOG_SERVICE } from "../api/index.ts";
+import type { HealthRequest, HealthStatus } from "../api/index.ts";
 
-const require = createRequire(import.meta.url);
-
-type WatchCall = ServerWritableStream<{ service: string }, { status: string }>;
+type CheckCall = ServerUnaryCall<HealthRequest, HealthStatus>;
+type WatchCall = ServerWritableStream<HealthRequest, HealthStatus>;
 
 /** The empty name is the whole server. */
 const SERVICES = ["", LOG_SERVICE];
 
-const METHODS = [
-  { path: "/grpc.health.v1.Health/Check", requestStream: false, responseStream: false },
-  { path: "/grpc.health.v1.Health/List", requestStream: false, responseStream: false },
-  { path: "/grpc.health.v1.Health/Watch", requestStream: false, responseStream: true },
-];
-
 const UNKNOWN = Object.freeze({ service: "?" });
 
-/**
- * Implements `grpc.health.v1.Health`. `Watch` is implemented here because the library keeps every
- * name that was ever watched, and does not end its streams at shutdown.
- */
+/** Implements `grpc.health.v1.Health`. */
 export class Health {
-  #library: Library.HealthImplementation | undefined;
   readonly #watchers = new Set<WatchCall>();
-  readonly #serving = new Map<string, boolean>();
+  readonly #statuses = new Map<string, HealthStatus>();
 
   #isClosed = false;
 
@@ -37,11 +30,8 @@ export class Health {
   }
 
   /** Default: all services. */
-  setServing(serving: boolean, names: readonly string[] = [...this.#serving.keys()]): void {
-    for (const name of names) {
-      this.#serving.set(name, serving);
-      this.#library?.setStatus(name, statusWord(serving));
-    }
+  setServing(serving: boolean, names: readonly string[] = [...this.#statuses.keys()]): void {
+    for (const name of names) this.#statuses.set(name, serving ? "SERVING" : "NOT_SERVING");
     for (const call of this.#watchers) this.#sendStatus(call);
   }
 
@@ -52,34 +42,26 @@ export class Health {
     this.#watchers.clear();
   }
 
-  /** Loads the library now. For a port that exists to be probed. */
   addToServer(server: Pick<Server, "addService">): void {
-    if (this.#library === undefined) {
-      this.#library = new (loadLibrary().HealthImplementation)();
-      for (const [name, serving] of this.#serving)
-        this.#library.setStatus(name, statusWord(serving));
-    }
-    this.#library.addToServer({
-      addService: (definition, handlers) =>
-        server.addService(
-          definition,
-          withFields(handlers, {
-            watch: (call: WatchCall) => {
-              this.#watch(call);
-            },
-          }),
-        ),
+    // The definitions lack the codecs that only a client needs.
+    server.addService(HEALTH_METHODS as unknown as ServiceDefinition, {
+      Check: (call: CheckCall, answer: sendUnaryData<HealthStatus>) => this.#check(call, answer),
+      Watch: (call: WatchCall) => this.#watch(call),
+      List: (_call: unknown, answer: sendUnaryData<ReadonlyMap<string, HealthStatus>>) =>
+        answer(null, this.#statuses),
     });
   }
 
-  /** Loads the library at the first call. */
-  addLazilyToServer(server: Pick<Server, "addService">): void {
-    addLazyService(server, METHODS, (loading) => this.addToServer(loading));
+  #check({ request: { service } }: CheckCall, answer: sendUnaryData<HealthStatus>): void {
+    const known = this.#statuses.get(service);
+    if (known !== undefined) answer(null, known);
+    else
+      answer({ code: status.NOT_FOUND, details: `Health status unknown for service ${service}` });
   }
 
   #watch(call: WatchCall): void {
     // Clients without permissions can watch, for any length of time. Unknown names are not stored.
-    if (!this.#serving.has(call.request.service)) call.request = UNKNOWN;
+    if (!this.#statuses.has(call.request.service)) call.request = UNKNOWN;
     this.#sendStatus(call);
     if (this.#isClosed) {
       call.end();
@@ -90,21 +72,6 @@ export class Health {
   }
 
   #sendStatus(call: WatchCall): void {
-    const serving = this.#serving.get(call.request.service);
-    call.write({ status: serving === undefined ? "SERVICE_UNKNOWN" : statusWord(serving) });
+    call.write(this.#statuses.get(call.request.service) ?? "SERVICE_UNKNOWN");
   }
-}
-
-function loadLibrary(): typeof Library {
-  return require("grpc-health-check") as typeof Library;
-}
-
-function statusWord(serving: boolean): "SERVING" | "NOT_SERVING" {
-  return serving ? "SERVING" : "NOT_SERVING";
-}
-
-/** The serialized descriptor of `grpc/health/v1/health.proto`, with its imports. */
-export function healthFileDescriptors(): Buffer[] {
-  const [method] = Object.values(loadLibrary().service);
-  return method?.requestType.fileDescriptorProtos ?? [];
 }

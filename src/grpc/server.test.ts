@@ -3,6 +3,7 @@ import { once } from "node:events";
 import { connect } from "node:http2";
 import type { ClientHttp2Session, ClientHttp2Stream } from "node:http2";
 import { test } from "node:test";
+import { service as HEALTH } from "grpc-health-check";
 import {
   collect,
   consumeRequest,
@@ -66,6 +67,17 @@ test("health checks know the server and the log service, and a watch reports cha
   const ended = collect(watched);
   await server.grpc.drain(60_000);
   assert.equal((await ended).error, undefined);
+});
+
+test("the list of health checks is what gRPC's library decodes", async () => {
+  await using server = await LogServer.start(new MemoryCommitLog());
+  const { path, responseDeserialize } = HEALTH["List"] ?? assert.fail();
+  const list = await new Promise((resolve) => {
+    const answer = (error: unknown, reply: unknown): void => resolve(error ?? reply);
+    server.client().grpc.makeUnaryRequest(path, asItIs, responseDeserialize, Buffer.of(), answer);
+  });
+  const serving = { status: "SERVING" };
+  assert.deepEqual(list, { statuses: { "": serving, "log.v1.Log": serving } });
 });
 
 test("reflection lists the services and returns their descriptors, in both versions", async () => {

@@ -95,7 +95,7 @@ export class GrpcServer implements AsyncDisposable {
       this.#cluster = new ClusterService(options.control, options.tails.topics, events);
       services.addService(CLUSTER_METHODS, { ...this.#cluster.handlers() });
     }
-    this.#health.addLazilyToServer(services);
+    this.#health.addToServer(services);
     addReflection(services);
     this.#connections.serve(this.#server);
     widenWindows(this.#server);

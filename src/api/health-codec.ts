@@ -1,0 +1,78 @@
+/**
+ * The messages of `grpc.health.v1`, for a server. They are written by hand because gRPC's library
+ * parses a `.proto` file when it loads, which would be a sixth of the start of a server.
+ */
+import type { MethodDefinition } from "@grpc/grpc-js";
+import { lengthDelimitedSize, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
+
+const STATUS_NUMBERS = { SERVING: 1, NOT_SERVING: 2, SERVICE_UNKNOWN: 3 } as const;
+
+export type HealthStatus = keyof typeof STATUS_NUMBERS;
+
+export interface HealthRequest {
+  readonly service: string;
+}
+
+/** The first field is the only one of each message, and the key of a map's entry. */
+const FIELD = 1;
+const MAP_VALUE_FIELD = 2;
+
+function decodeRequest(bytes: Uint8Array): HealthRequest {
+  const reader = new ProtoReader(bytes);
+  let service = "";
+  while (reader.next()) {
+    if (reader.field === FIELD) service = reader.text();
+    else reader.skip();
+  }
+  return { service };
+}
+
+function encodeStatus(status: HealthStatus): Buffer {
+  const writer = new ProtoWriter(varintFieldSize(FIELD, STATUS_NUMBERS[status]));
+  writer.varintField(FIELD, STATUS_NUMBERS[status]);
+  return writer.finish();
+}
+
+function encodeBytes(field: number, bytes: Uint8Array): Buffer {
+  const writer = new ProtoWriter(lengthDelimitedSize(field, bytes.length));
+  writer.open(field, bytes.length);
+  writer.raw(bytes);
+  return writer.finish();
+}
+
+function encodeList(statuses: ReadonlyMap<string, HealthStatus>): Buffer {
+  const entries = [...statuses].map(([service, status]) => {
+    const key = encodeBytes(FIELD, Buffer.from(service));
+    const value = encodeBytes(MAP_VALUE_FIELD, encodeStatus(status));
+    return encodeBytes(FIELD, Buffer.concat([key, value]));
+  });
+  return Buffer.concat(entries);
+}
+
+type HealthMethod<Response> = Omit<
+  MethodDefinition<HealthRequest, Response>,
+  "requestSerialize" | "responseDeserialize"
+>;
+
+function method<Response>(
+  name: string,
+  responseSerialize: (response: Response) => Buffer,
+): HealthMethod<Response> {
+  return {
+    path: `/grpc.health.v1.Health/${name}`,
+    requestStream: false,
+    responseStream: name === "Watch",
+    requestDeserialize: decodeRequest,
+    responseSerialize,
+  };
+}
+
+export const HEALTH_METHODS: {
+  readonly Check: HealthMethod<HealthStatus>;
+  readonly Watch: HealthMethod<HealthStatus>;
+  readonly List: HealthMethod<ReadonlyMap<string, HealthStatus>>;
+} = {
+  Check: method("Check", encodeStatus),
+  Watch: method("Watch", encodeStatus),
+  List: method("List", encodeList),
+};
