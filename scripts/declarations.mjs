@@ -15,7 +15,7 @@ const require = createRequire(import.meta.url);
 const dist = path.resolve(process.argv[2]);
 const source = path.join(root, "src");
 const cacheFile = path.join(root, "node_modules", ".cache", "proglog-declarations.json");
-const compilerVersion = require("typescript/package.json").version;
+const tools = require("typescript/package.json").version + fs.readFileSync(import.meta.filename);
 
 const RELATIVE_IMPORT = /(from |import\(|^import )"(\.[^"]+)\.ts"/gm;
 const PACKAGE_IMPORT = /^(import|export) .*from "(?!\.|node:)[^"]+";$/gm;
@@ -30,30 +30,66 @@ function readCache() {
   }
 }
 
-function compile(fileName, text) {
-  const ts = require("typescript");
-  const compilerOptions = { strict: true, exactOptionalPropertyTypes: true, newLine: "lf" };
-  return ts.transpileDeclaration(text, { fileName, compilerOptions }).outputText;
+/** A file is compiled again if its text, the compiler or this script has changed. */
+function keyOf(file) {
+  return createHash("sha256").update(tools).update(fs.readFileSync(file)).digest("hex");
 }
 
-const cached = readCache();
-const used = {};
-// The loop also visits the files that it adds.
-const files = new Set(Object.keys(ENTRIES).map((folder) => path.join(source, folder, "index.ts")));
-for (const file of files) {
-  const text = fs.readFileSync(file, "utf8");
-  const key = createHash("sha256").update(compilerVersion).update(text).digest("hex");
-  used[key] = cached[key] ?? compile(file, text);
-  const declarations = used[key]
+/** Compiles the files that the cache lacks, and adds them. */
+function compileMissing(files, cache) {
+  const missing = files.filter((file) => cache[keyOf(file)] === undefined);
+  if (missing.length === 0) return;
+  const ts = require("typescript");
+  const program = ts.createProgram(missing, {
+    target: ts.ScriptTarget.ES2023,
+    // For the names of members such as `[Symbol.iterator]`.
+    lib: ["lib.es2018.d.ts", "lib.esnext.disposable.d.ts"],
+    types: [],
+    strict: true,
+    exactOptionalPropertyTypes: true,
+    declaration: true,
+    emitDeclarationOnly: true,
+    isolatedDeclarations: true,
+    noCheck: true,
+    noResolve: true,
+    newLine: ts.NewLineKind.LineFeed,
+  });
+  for (const file of missing) {
+    const keep = (_name, text) => (cache[keyOf(file)] = text);
+    const { emitSkipped, diagnostics } = program.emit(program.getSourceFile(file), keep);
+    if (!emitSkipped) continue;
+    process.stderr.write(ts.formatDiagnostics(diagnostics, ts.createCompilerHost({})));
+    process.exit(1);
+  }
+}
+
+/** Returns the sources that the declarations import. */
+function writeDeclarations(file, text) {
+  const imported = [];
+  const shipped = text
     .replace(PACKAGE_IMPORT, `${OPTIONAL}\n$&`)
     .replace(RELATIVE_IMPORT, (_all, before, name) => {
-      const imported = path.resolve(path.dirname(file), `${name}.ts`);
-      // A comment can have an example with an import.
-      if (fs.existsSync(imported)) files.add(imported);
+      imported.push(path.resolve(path.dirname(file), `${name}.ts`));
       return `${before}"${name}.js"`;
     });
   const name = path.relative(source, file).replace(/\.ts$/, ".d.ts");
-  write(path.join(dist, "bundle", name), declarations);
+  write(path.join(dist, "bundle", name), shipped);
+  // A comment can have an example with an import.
+  return imported.filter((each) => fs.existsSync(each));
+}
+
+const cache = readCache();
+const used = {};
+const written = new Set();
+let files = Object.keys(ENTRIES).map((folder) => path.join(source, folder, "index.ts"));
+while (files.length > 0) {
+  compileMissing(files, cache);
+  const imported = files.flatMap((file) => {
+    const key = keyOf(file);
+    written.add(file);
+    return writeDeclarations(file, (used[key] = cache[key]));
+  });
+  files = [...new Set(imported)].filter((file) => !written.has(file));
 }
 for (const [folder, entry] of Object.entries(ENTRIES)) {
   write(path.join(dist, entry, "index.d.ts"), `export * from "../bundle/${folder}/index.js";\n`);

@@ -1,7 +1,14 @@
 /** The packed package, installed into an empty folder without a network. */
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync } from "node:fs";
-import { join } from "node:path";
+import {
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  statSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs";
+import { dirname, join } from "node:path";
 import { test } from "node:test";
 
 import { installOffline, pack, useEntries } from "../support/package.ts";
@@ -20,16 +27,139 @@ test("libraries without a stable interface accept no new minor version", () => {
   }
 });
 
-test("the installed package works: npx proglog dev, and each entry point", needsCurl, async (t) => {
+/** What a file takes on most disks is a multiple of this. */
+const BLOCK_BYTES = 4096;
+const INSTALLED_BYTES_MAX = 10_000_000;
+
+/** Compiles only if the types are complete: `any` would make the errors that it expects go away. */
+const TYPED_PROGRAM = `
+import { type ClusterStatus, connect, ProglogError } from "proglog";
+import { startAgent } from "proglog/agent";
+import { connect as connectByHttp } from "proglog/browser";
+import { openLog } from "proglog/log";
+import { startTestServer } from "proglog/testing";
+
+export async function use(): Promise<void> {
+  // @ts-expect-error
+  const offset: string = (await connect("a:1").produce({ value: "a" })).offset;
+  // @ts-expect-error
+  const members: string = ({} as ClusterStatus).members;
+  // @ts-expect-error
+  const code: number = new ProglogError("CLOSED", "").code;
+  // @ts-expect-error
+  await startAgent({ rpcPort: true });
+  // @ts-expect-error
+  connectByHttp(1);
+  // @ts-expect-error
+  await openLog(1);
+  // @ts-expect-error
+  const kafka: number = (await startTestServer()).kafka;
+}
+`;
+
+/** The types of these packages are `any` without them. Users see that only in `credentials` and `spanExporters`. */
+const OPTIONAL_TYPES =
+  /^(@grpc\/grpc-js|@opentelemetry\/(sdk-trace|resources)|@bufbuild\/protobuf)$/;
+
+/** Uses the application's own grpc-js and OpenTelemetry, which are other copies than those in the bundle. */
+const WITH_PEERS = `
+import assert from "node:assert/strict";
+import { Client, credentials } from "@grpc/grpc-js";
+import { propagation } from "@opentelemetry/api";
+import { connect, registerScheme } from "proglog";
+
+const [address, how] = process.argv.slice(1);
+let injected = 0;
+propagation.setGlobalPropagator({ inject: () => injected++ });
+if (how === "registerScheme") registerScheme();
+else {
+  const client = connect(address, { credentials: credentials.createInsecure() });
+  await client.read(0);
+  await client.close();
+  assert.ok(injected > 0);
+}
+const stub = new Client("proglog://" + address, credentials.createInsecure());
+stub.waitForReady(Date.now() + 60_000, (error) => {
+  assert.ifError(error);
+  stub.close();
+});
+`;
+
+function link(project: string, name: string): void {
+  mkdirSync(dirname(join(project, "node_modules", name)), { recursive: true });
+  symlinkSync(join(root, "node_modules", name), join(project, "node_modules", name));
+}
+
+test("the installed package", needsCurl, async (t) => {
   const folder = makeFolder(t);
-  const elsewhere = join(folder, "elsewhere");
-  mkdirSync(elsewhere);
-  installOffline(elsewhere, pack(folder));
+  const cwd = join(folder, "elsewhere");
+  mkdirSync(cwd);
+  installOffline(cwd, pack(folder));
+  const installed = join(cwd, "node_modules", "proglog");
+  const files = readdirSync(installed, { recursive: true, encoding: "utf8" });
+  const read = (name: string): string => readFileSync(join(installed, name), "utf8");
+
+  await t.test("takes at most 10 MB of a disk, and needs no other package", () => {
+    const blocks = files.map((name) =>
+      Math.ceil(statSync(join(installed, name)).size / BLOCK_BYTES),
+    );
+    const bytes = blocks.reduce((sum, each) => sum + each) * BLOCK_BYTES;
+    assert.ok(bytes <= INSTALLED_BYTES_MAX, `${bytes} bytes`);
+    assert.doesNotMatch(read("package.json"), /"(optionalD|d)ependencies"/);
+  });
+
+  await t.test("names each bundled package in its licences and its bill of materials", () => {
+    const { components } = JSON.parse(read("dist/bundle/sbom.cdx.json")) as {
+      components: { name: string; version: string; licenses: [{ expression: string }] }[];
+    };
+    const licences = read("dist/bundle/LICENSES.txt").split("\n");
+    for (const { name, version, licenses } of components) {
+      assert.ok(licences.includes(`${name} ${version}`), name);
+      assert.match(
+        licenses[0].expression,
+        /^\(?((Apache-2|BlueOak-1)[.0]+|MIT|ISC|0BSD|BSD-3-Clause| AND )+\)?$/,
+      );
+    }
+    // esbuild marks copied code with its path.
+    const code = files.filter((name) => name.endsWith(".js")).map(read);
+    const marks = code
+      .join("\n")
+      .matchAll(/(?:"|\/\/ )[^"\n]*?node_modules\/((?:@[\w-]+\/)?[\w.-]+)\/[^"\n]*\.[cm]?js\b/g);
+    const copied = new Set([...marks].map(([, name]) => name));
+    assert.ok(copied.has("@grpc/grpc-js") && copied.has("@bufbuild/protobuf"));
+    for (const { name } of components) copied.delete(name);
+    assert.deepEqual([...copied], []);
+  });
 
   const env = { ...freePorts(join(folder, "data")), npm_config_offline: "true" };
-  assert.match(runProgram("npx", ["proglog", "--version"], { cwd: elsewhere, env }), /^\d+\.\d+/);
-  const server = await startProgram(t, "npx", ["proglog", "dev"], { cwd: elsewhere, env });
-  firstSession(server.http ?? "no HTTP");
-  assert.equal(useEntries(elsewhere, server.grpc), "used\n");
+  const server = await startProgram(t, "npx", ["proglog", "dev"], { cwd, env });
+  await t.test("works: npx proglog dev, and each entry point", () => {
+    assert.match(runProgram("npx", ["proglog", "--version"], { cwd, env }), /^\d+\.\d+/);
+    firstSession(server.http ?? "no HTTP");
+    assert.equal(useEntries(cwd, server.grpc), "used\n");
+  });
+
+  await t.test("has declarations that need only Node's types", () => {
+    const declarations = files.filter((name) => name.endsWith(".d.ts")).map(read);
+    const imports = /^import .* from "((?!\.|node:).+)";$/gm;
+    for (const [, name = ""] of declarations.join("\n").matchAll(imports)) {
+      assert.match(name, OPTIONAL_TYPES);
+    }
+    link(cwd, "@types/node");
+    const programs = ["typed.mts", "typed.cts"];
+    for (const name of programs) writeFileSync(join(cwd, name), TYPED_PROGRAM);
+    const tsc = join(root, "node_modules", "typescript", "bin", "tsc");
+    const flags =
+      "--noEmit --strict --module nodenext --lib es2023 --types node --skipDefaultLibCheck";
+    runProgram(process.execPath, [tsc, ...flags.split(" "), ...programs], { cwd });
+  });
+
+  await t.test("works with the application's grpc-js and OpenTelemetry", () => {
+    for (const name of ["@grpc/grpc-js", "@opentelemetry/api"]) link(cwd, name);
+    for (const how of ["registerScheme", "connect"]) {
+      const args = ["--input-type=module", "--eval", WITH_PEERS, server.grpc, how];
+      runProgram(process.execPath, args, { cwd });
+    }
+  });
   assert.equal(await server.end("SIGTERM"), 0, server.stderr());
 });

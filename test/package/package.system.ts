@@ -3,7 +3,7 @@
  * of the README, and from a git URL.
  */
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync } from "node:fs";
+import { mkdirSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test, type TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
@@ -19,6 +19,7 @@ import {
 } from "../support/program.ts";
 import { root } from "../support/root.ts";
 import { firstSession, needsCurl } from "../support/sessions.ts";
+import { useLibraries } from "./use-libraries.ts";
 
 const README = readFileSync(join(root, "README.md"), "utf8");
 
@@ -33,6 +34,8 @@ async function installAndUse(
   mkdirSync(cwd);
   runProgram("npm", ["init", "--yes"], { cwd });
   runProgram("npm", [...install, "--omit=dev", "--no-audit", "--no-fund"], { cwd });
+  const installed = readdirSync(join(cwd, "node_modules")).filter((name) => !name.startsWith("."));
+  assert.deepEqual(installed, ["proglog"]);
 
   const env = freePorts(join(folder, "data"));
   const server = await startProgram(t, "npx", ["proglog", "dev"], { cwd, env });
@@ -40,6 +43,7 @@ async function installAndUse(
   assert.equal(useEntries(cwd, server.grpc), "used\n");
   await more?.(cwd, server);
   assert.equal(await server.end("SIGTERM"), 0, server.stderr());
+  await useLibraries(t, cwd);
 }
 
 /** The arguments of the README's npm command that names the home directory, for which `home` stands. */
