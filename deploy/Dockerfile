@@ -5,7 +5,7 @@
 
 ARG NODE_MAJOR=24
 
-# Bundles src/ into dist/, and makes an empty data directory. A new volume takes over the owner of this directory.
+# Bundles src/ into dist/.
 FROM --platform=$BUILDPLATFORM docker.io/library/node:${NODE_MAJOR}-slim AS build
 WORKDIR /app
 COPY package.json package-lock.json ./
@@ -13,7 +13,16 @@ RUN npm ci --ignore-scripts --no-audit --no-fund
 COPY tsconfig.json ./
 COPY scripts scripts
 COPY src src
-RUN node scripts/bundle.mjs dist && mkdir -p /var/lib/proglog
+RUN node scripts/bundle.mjs dist && mkdir /empty
+
+# V8's code cache for the modules of a server. Node uses it only with the same version, processor architecture and user,
+# and otherwise compiles as usual. `--help` loads these modules, and starts nothing.
+FROM --platform=$BUILDPLATFORM gcr.io/distroless/nodejs${NODE_MAJOR}-debian13:nonroot AS code-cache
+COPY --from=build --chown=65532:65532 /empty /app/code-cache
+COPY package.json /app/
+COPY --from=build /app/dist /app/dist
+ENV NODE_COMPILE_CACHE=/app/code-cache
+RUN ["/nodejs/bin/node", "/app/dist/cli/main.js", "agent", "--help"]
 
 # A base without shell, package manager and root. Before you publish an image, verify the base and pin its digest:
 # cosign verify gcr.io/distroless/nodejs24-debian13:nonroot --certificate-oidc-issuer https://accounts.google.com \
@@ -31,13 +40,17 @@ LABEL org.opencontainers.image.title="proglog" \
 # A DNS lookup cannot be cancelled, and the process ends only after it. With the default timeouts, the last of several
 # containers that stop together would wait for names that no longer exist until it is killed.
 ENV NODE_ENV=production \
+    NODE_COMPILE_CACHE=/app/code-cache \
     RES_OPTIONS="timeout:1 attempts:2" \
     PROGLOG_DATA_DIR=/var/lib/proglog
 WORKDIR /app
-COPY --from=build --chown=65532:65532 --chmod=0750 /var/lib/proglog /var/lib/proglog
+# A new volume takes over the owner of this directory.
+COPY --from=build --chown=65532:65532 --chmod=0750 /empty /var/lib/proglog
 COPY LICENSE package.json ./
 COPY proto proto
 COPY --from=build /app/dist dist
+# The cache is code, so the server must not be able to change it.
+COPY --from=code-cache --chown=0:0 --chmod=0555 /app/code-cache code-cache
 # RPC, gossip, health, RPC for clients in other networks, and Kafka. EXPOSE does not publish them.
 EXPOSE 8400 8401/tcp 8401/udp 8402 8403 9092
 VOLUME /var/lib/proglog

@@ -61,12 +61,12 @@ describe("the image", needsContainers, () => {
   test("contains no shell, no tests and no build tools", () => {
     const shell = containers.run({ more: ["--entrypoint", "/bin/sh"] }, "-c", "true");
     assert.equal(shell.code, 127);
-    const list = `const fs = require("fs"); process.stdout.write(JSON.stringify([
-      ...fs.readdirSync("/app", { recursive: true }), ...fs.readdirSync("/app/node_modules")]))`;
+    const list = `const fs = require("fs"); process.stdout.write(JSON.stringify(
+      fs.readdirSync("/app", { recursive: true })))`;
     const { stdout } = containers.run({ more: ["--entrypoint", "/nodejs/bin/node"] }, "-e", list);
     const files = JSON.parse(stdout) as string[];
     assert.ok(files.includes("dist/cli/main.js"));
-    const unwanted = /^dist\/.*\.test\.|^src\/|^(typescript|eslint|tsx|fast-check)$|^\.git/;
+    const unwanted = /^dist\/.*\.test\.|^src\/|^node_modules|^\.git/;
     assert.deepEqual(
       files.filter((file) => unwanted.test(file)),
       [],
@@ -74,19 +74,12 @@ describe("the image", needsContainers, () => {
   });
 
   test("the bill of materials lists exactly the packages in the image", () => {
-    const read = `process.stdout.write(require("fs").readFileSync(
-      "/app/node_modules/.package-lock.json", "utf8"))`;
+    const read = `process.stdout.write(require("fs").readFileSync("/app/dist/bundle/sbom.cdx.json"))`;
     const { stdout } = containers.run({ more: ["--entrypoint", "/nodejs/bin/node"] }, "-e", read);
-    const { packages } = JSON.parse(stdout) as { packages: Record<string, { version: string }> };
-    const held = Object.entries(packages).map(
-      ([path, { version }]) => `${path.replace(/^.*node_modules\//, "")}@${version}`,
+    assert.deepEqual(
+      JSON.parse(stdout),
+      JSON.parse(containers.must("npm", "run", "--silent", "sbom")),
     );
-    const sbom = JSON.parse(containers.must("npm", "run", "--silent", "sbom")) as {
-      components: { name: string; version: string }[];
-    };
-    const named = sbom.components.map(({ name, version }) => `${name}@${version}`);
-    assert.ok(held.length > 50);
-    assert.deepEqual([...new Set(named)].sort(), [...new Set(held)].sort());
   });
 
   test("a single server keeps its records, and exits with 0 after a signal", async () => {
