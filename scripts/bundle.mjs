@@ -222,7 +222,8 @@ const results = await Promise.all([
     entryPoints: ["src/browser/index.ts"],
     outfile: path.join(out, "browser", "index.js"),
   }),
-]);
+  // esbuild has printed its errors.
+]).catch((error) => (error.errors === undefined ? Promise.reject(error) : process.exit(1)));
 
 write(path.join(out, "package.json"), '{ "type": "commonjs" }\n');
 for (const [name, folder] of Object.entries(PROTO_FOLDERS)) {
