@@ -192,8 +192,8 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "late-answer-for-any-round",
     file: "src/replica/linearizable-reads.ts",
-    find: "    const round = this.#rounds.get(readId);",
-    replace: "    const round = this.#rounds.get(readId) ?? [...this.#rounds.values()].at(-1);",
+    find: "    const round = this.#rounds.take(readId);",
+    replace: "    const round = this.#rounds.take(readId) ?? [...this.#rounds].at(-1)?.[1];",
     why: "the late answer to an abandoned round confirms newer reads",
   },
   {

@@ -111,6 +111,7 @@ export {
   type StoredSettingName,
   type TopicRetentionRule,
 } from "./topic-settings.ts";
+export { PendingMap } from "./pending-map.ts";
 export { Semaphore } from "./semaphore.ts";
 export { asMeant, parseMoment, pathAsMeant } from "./input/user-input.ts";
 export { unknownOptions } from "./input/unknown-options.ts";

@@ -148,6 +148,8 @@ export class ProduceStream {
     let joinedBytes = 0;
     while (this.#first?.answer !== undefined) {
       const { answer, bytes, next } = this.#first;
+      // An answered slot in the old generation would keep all later ones alive.
+      this.#first.next = undefined;
       this.#first = next;
       if (next === undefined) this.#last = undefined;
       if (this.#joinsAnswers) {

@@ -1,4 +1,4 @@
-import { ProglogError } from "../base/index.ts";
+import { PendingMap, ProglogError } from "../base/index.ts";
 import type { Clock } from "../base/index.ts";
 import type { ReadIndexResult, ReadState } from "../raft/index.ts";
 import { abortError } from "./appends/checks.ts";
@@ -35,7 +35,7 @@ interface Round {
 export class ReadRounds {
   readonly #deps: ReadRoundsDeps;
   #arrived: Reader[] = [];
-  readonly #rounds = new Map<number, Round>();
+  readonly #rounds = new PendingMap<Round>();
   /** Confirmed reads that wait until this replica has applied their index. */
   #confirmed: { readonly index: number; readonly readers: Reader[] }[] = [];
   #cancelSweep: (() => void) | undefined;
@@ -66,9 +66,8 @@ export class ReadRounds {
   }
 
   answered({ readId, index }: ReadState): void {
-    const round = this.#rounds.get(readId);
+    const round = this.#rounds.take(readId);
     if (round === undefined) return;
-    this.#rounds.delete(readId);
     this.#confirmed.push({ index, readers: round.readers });
     this.applied();
   }
@@ -86,11 +85,10 @@ export class ReadRounds {
   fail(error: ProglogError): void {
     const readers = [
       ...this.#arrived,
-      ...[...this.#rounds.values()].flatMap((round) => round.readers),
+      ...this.#rounds.takeAll().flatMap((round) => round.readers),
       ...this.#confirmed.flatMap((confirmed) => confirmed.readers),
     ];
     this.#arrived = [];
-    this.#rounds.clear();
     this.#confirmed = [];
     this.#cancelSweep?.();
     this.#cancelSweep = undefined;
@@ -108,7 +106,7 @@ export class ReadRounds {
     const now = this.#deps.clock.monotonic();
     for (const [readId, round] of this.#rounds) {
       if (now - round.begunAt < this.#deps.roundMs) continue;
-      this.#rounds.delete(readId);
+      this.#rounds.take(readId);
       this.#arrived.push(...round.readers);
     }
     this.#arrived = this.#arrived.filter((reader) => this.#stays(reader, now));

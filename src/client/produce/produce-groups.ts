@@ -8,6 +8,7 @@ import {
 import {
   type AppendAnswer,
   type AppendOutcome,
+  PendingMap,
   ProglogError,
   type Semaphore,
 } from "../../base/index.ts";
@@ -64,7 +65,7 @@ interface OpenStream {
   readonly call: ClientDuplexStream<Buffer, Buffer>;
   readonly release: () => void;
   readonly openedAtMs: number;
-  readonly groups: Map<number, readonly Attempt[]>;
+  readonly groups: PendingMap<readonly Attempt[]>;
   /** One timer for all calls. It is due at or before the earliest of their deadlines. */
   timer: NodeJS.Timeout | undefined;
   dueAtMs: number;
@@ -224,7 +225,7 @@ export class ProduceGroups {
   #open(openedAtMs: number): OpenStream {
     const { connection } = this.#calls;
     const { call, release } = connection.duplex("ProduceGroups");
-    const groups = new Map<number, readonly Attempt[]>();
+    const groups = new PendingMap<readonly Attempt[]>();
     const stream: OpenStream = {
       call,
       release,
@@ -239,7 +240,7 @@ export class ProduceGroups {
       release();
       const error = connection.errorOf(caught);
       const attempts = unansweredOf(stream);
-      groups.clear();
+      groups.takeAll();
       if (error.code === "UNKNOWN_METHOD") {
         this.#isKnown = false;
         for (const attempt of attempts) this.#sendAlone(attempt);
@@ -261,8 +262,7 @@ export class ProduceGroups {
 
   #answered(stream: OpenStream, message: Buffer): void {
     const { id, parts } = decodeAnswer(decodeProduceGroupResult, message);
-    const group = stream.groups.get(id) ?? [];
-    stream.groups.delete(id);
+    const group = stream.groups.take(id) ?? [];
     this.#answeredAtMs = performance.now();
     group.forEach((attempt, at) => {
       const outcome =
@@ -332,7 +332,7 @@ export class ProduceGroups {
 }
 
 function unansweredOf({ groups }: OpenStream): Attempt[] {
-  return [...groups.values()].flat().filter(({ state }) => state !== "over");
+  return [...groups].flatMap(([, group]) => group).filter(({ state }) => state !== "over");
 }
 
 /** The next requests that fit into one message; at least one. */

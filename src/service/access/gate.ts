@@ -1,5 +1,5 @@
 import type { Duplex } from "node:stream";
-import { ProglogError, silentObserver } from "../../base/index.ts";
+import { PendingMap, ProglogError, silentObserver } from "../../base/index.ts";
 import type { Observer, TopicLookup } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { CallAccess } from "./call-access.ts";
@@ -31,7 +31,8 @@ export class Gate {
   readonly #observer: Observer;
   readonly #context: AccessContext;
   /** Open calls, with the function that ends each. */
-  readonly #open = new Set<{ access: CallAccess; revoke: (error: ProglogError) => void }>();
+  readonly #open = new PendingMap<{ access: CallAccess; revoke: (error: ProglogError) => void }>();
+  #lastId = 0;
 
   constructor(options: GateOptions) {
     this.#authorizer = options.authorizer;
@@ -69,17 +70,17 @@ export class Gate {
 
   /** Calls `revoke` once if the call loses its permission. The result ends the registration. */
   watch(access: CallAccess, revoke: (error: ProglogError) => void): () => void {
-    const open = { access, revoke };
-    this.#open.add(open);
-    return () => this.#open.delete(open);
+    const id = ++this.#lastId;
+    this.#open.set(id, { access, revoke });
+    return () => void this.#open.take(id);
   }
 
   #recheckAll(): void {
     this.#context.consumers = new WeakMap();
-    for (const open of this.#open) {
+    for (const [id, open] of this.#open) {
       const error = open.access.refusalAfterWait();
       if (error === undefined) continue;
-      this.#open.delete(open);
+      this.#open.take(id);
       // Part of the stream may have been appended, so `notAppended` must not be set.
       open.revoke(new ProglogError(error.code, error.message));
     }

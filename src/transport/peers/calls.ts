@@ -4,6 +4,7 @@ import {
   below,
   decodeError,
   encodeError,
+  PendingMap,
   ProglogError,
   silentObserver,
   systemClock,
@@ -89,7 +90,7 @@ export class PeerCalls {
   readonly #clock: Clock;
   readonly #observer: Observer;
   readonly #handlers = new Map<number, PeerHandler>();
-  readonly #pending = new Map<number, Pending>();
+  readonly #pending = new PendingMap<Pending>();
   /** The number of running calls per caller. */
   readonly #served = new Map<ReplicaId, number>();
   readonly #unsubscribe: () => void;
@@ -175,7 +176,7 @@ export class PeerCalls {
   close(): void {
     this.#isClosed = true;
     this.#unsubscribe();
-    for (const call of [...this.#pending.keys()]) {
+    for (const [call] of [...this.#pending]) {
       this.#fail(call, "UNAVAILABLE", "the server is shutting down");
     }
   }
@@ -198,13 +199,7 @@ export class PeerCalls {
     text: string,
     notAppended = false,
   ): void {
-    this.#take(call)?.reject(new ProglogError(code, text, { notAppended }));
-  }
-
-  #take(call: number): Pending | undefined {
-    const pending = this.#pending.get(call);
-    this.#pending.delete(call);
-    return pending;
+    this.#pending.take(call)?.reject(new ProglogError(code, text, { notAppended }));
   }
 
   /**
@@ -221,7 +216,7 @@ export class PeerCalls {
     // configuration only the name is proved, so the replica id alone does not identify the sender.
     const asked = this.#pending.get(call)?.to;
     if (asked?.replicaId !== from || asked.name !== hello.from.name) return;
-    const pending = this.#take(call);
+    const pending = this.#pending.take(call);
     if (status === DONE) pending?.resolve(payload);
     else pending?.reject(decodeError(payload));
   }
