@@ -14,6 +14,7 @@ const DOCUMENTS = [
   "README.md",
   "docs/tutorial.md",
   "docs/client.md",
+  "docs/consumers.md",
   "docs/api.md",
 
   "docs/command-line.md",

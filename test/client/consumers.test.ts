@@ -1,0 +1,190 @@
+/** Consumers of the Node client, the browser client and the command line, against a real server. */
+import assert from "node:assert/strict";
+import { PassThrough, Writable } from "node:stream";
+import { after, before, describe, test } from "node:test";
+import { propagation, trace } from "@opentelemetry/api";
+import { W3CTraceContextPropagator } from "@opentelemetry/core";
+import { type ReadableSpan, TracerProvider } from "@opentelemetry/sdk-trace";
+import { z } from "zod";
+import { connect as connectPage } from "../../src/browser/index.ts";
+import { main } from "../../src/cli/program.ts";
+import { type Client, type Consumer, json } from "../../src/client/index.ts";
+import { startTestServer, type TestServer } from "../../src/testing/index.ts";
+import { beginCli, type CliResult, endRuns, runCli } from "../support/server.ts";
+
+let server: TestServer;
+let client: Client;
+
+const AT_ONCE = { delayMsMin: 0, delayMsMax: 0 };
+const text = (bytes: Uint8Array | null | undefined): string => Buffer.from(bytes ?? []).toString();
+
+/** Creates a topic with the values. The key of a value is its first character. */
+async function fill(name: string, values: readonly string[], partitions = 1): Promise<void> {
+  await client.createTopic(name, { partitions });
+  await using producer = client.topic(name, { partition: "all" }).producer();
+  for (const value of values) await producer.send({ key: value[0], value });
+}
+
+async function valuesOf(name: string): Promise<string[]> {
+  const values: string[] = [];
+  for await (const record of client.topic(name).records()) values.push(record.text());
+  return values;
+}
+
+function cli(line: string): Promise<CliResult> {
+  return runCli(line.split(" "), { env: { PROGLOG_ADDRESS: server.address } });
+}
+
+describe("consumers", () => {
+  before(async () => {
+    server = await startTestServer();
+    client = server.client();
+  });
+  after(endRuns);
+  after(() => server.close());
+
+  for (const door of ["grpc", "http"]) {
+    test(`${door}: keys keep their order through retries, with dead letters and outputs`, async () => {
+      await fill(door, ["a1", "b1", "a2", "b2", "c1", "a3"], 3);
+      await fill(`${door}-out`, []);
+      const topic = door === "grpc" ? client.topic(door) : connectPage(server.httpUrl).topic(door);
+      const seen: string[] = [];
+      const errors: unknown[] = [];
+      await topic.consumer("g", { attempts: 2, backoff: AT_ONCE, follow: false }).run(
+        (record) => {
+          const value = record.text();
+          seen.push(value);
+          record.produce(`${door}-out`, { value, headers: { from: "g" } });
+          if (value === "b1" || (value === "a2" && record.attempt === 1)) throw new Error(value);
+        },
+        { onError: (error) => errors.push(error) },
+      );
+      const ofKey = (key: string): string => seen.filter((value) => value.startsWith(key)).join();
+      assert.deepEqual([ofKey("a"), ofKey("b"), errors.length], ["a1,a2,a2,a3", "b1,b1,b2", 3]);
+      assert.deepEqual((await valuesOf(`${door}-out`)).sort(), ["a1", "a2", "a3", "b2", "c1"]);
+      assert.deepEqual(await valuesOf(`${door}.g.dead`), ["b1"]);
+    });
+  }
+
+  test("a loop continues with the record at which it was left, or after the one that closed it", async () => {
+    await fill("loop", ["0", "1", "2", "3", "4"]);
+    const seen: string[] = [];
+    const consumer = client.topic("loop").consumer("g", { follow: false });
+    for await (const record of consumer) if (seen.push(record.text()) === 2) break;
+    for await (const record of consumer) if (seen.push(record.text()) === 4) await consumer.close();
+    const page = connectPage(server.httpUrl).topic("loop");
+    for await (const record of page.consumer("g", { follow: false })) seen.push(record.text());
+    assert.equal(seen.join(""), "011234");
+    assert.throws(() => client.topic("loop", { partition: 0 }).consumer("g"), /all partitions/);
+  });
+
+  test("a handler that hangs holds up only its key, and closing the client commits the others", async () => {
+    await fill("hangs", ["a1", "a2", "b1", "b2"]);
+    const own = server.client();
+    const seen: string[] = [];
+    let resume!: () => void;
+    await own
+      .topic("hangs")
+      .consumer("g")
+      .run(async (record) => {
+        seen.push(record.text());
+        if (record.text() === "a1") await new Promise<void>((resolve) => (resume = resolve));
+        if (record.text() !== "b2") return;
+        await own.servers();
+        await own.close();
+        resume();
+      });
+    await assert.rejects(own.servers(), { code: "CLOSED" });
+    const next = client.topic("hangs").consumer("g", { follow: false });
+    await next.run((record) => seen.push(record.text()));
+    assert.deepEqual(seen, ["a1", "b1", "b2", "a2"]);
+  });
+
+  test("a consumer waits for its topic, and ends when the topic is deleted", async () => {
+    const consumer: Consumer = client.topic("late").consumer("g", {
+      from: "end",
+      onError: () => fill("late", ["a"]),
+    });
+    const run = consumer.run(() => client.deleteTopic("late"));
+    await assert.rejects(run, { code: "UNKNOWN_LOG", message: /was deleted/ });
+  });
+
+  test("invalid values of a typed topic become dead letters", async () => {
+    await fill("typed", ["1", '"two"', "3"]);
+    const [values, errors]: [number[], unknown[]] = [[], []];
+    const numbers = client.topic("typed").typed(json(z.number()));
+    const onError = (error: unknown): number => errors.push(error);
+    for await (const { value } of numbers.consumer("g", { follow: false, onError })) {
+      values.push(value);
+    }
+    assert.deepEqual([values, await valuesOf("typed.g.dead")], [[1, 3], ['"two"']]);
+    assert.match(String(errors), /invalid value: .*number/);
+  });
+
+  test("the span of a handler continues the trace of its record, and outputs carry it on", async (t) => {
+    const spans: ReadableSpan[] = [];
+    const done = (): Promise<void> => Promise.resolve();
+    const onEnd = (span: ReadableSpan): void => void spans.push(span);
+    const processor = { onStart: () => undefined, onEnd, forceFlush: done, shutdown: done };
+    trace.setGlobalTracerProvider(new TracerProvider({ spanProcessors: [processor] }));
+    propagation.setGlobalPropagator(new W3CTraceContextPropagator());
+    t.after(() => {
+      trace.disable();
+      propagation.disable();
+    });
+    const [traceId, parentId] = ["ab".repeat(16), "cd".repeat(8)];
+    const traced = client.topic("traced", { create: true });
+    await traced.produce({ value: "", headers: { traceparent: `00-${traceId}-${parentId}-01` } });
+    await fill("traced-out", []);
+    await traced.consumer("g", { follow: false }).run((each) => each.produce("traced-out", each));
+    const [span] = spans;
+    assert.deepEqual([span?.name, span?.parentSpanContext?.spanId], ["process traced", parentId]);
+    const { headers } = await client.topic("traced-out").read(0);
+    const expected = `00-${traceId}-${span?.spanContext().spanId}-01`;
+    assert.deepEqual(
+      headers.map(({ value }) => text(value)),
+      [expected],
+    );
+  });
+
+  test("consume --group continues after the records that it has printed", async () => {
+    await fill("shell", ["a", "b", "c", "d"]);
+    assert.deepEqual(await cli("consume shell -g g -n 1"), { code: 0, stdout: "a\n", stderr: "" });
+
+    let writes = 0;
+    const broken = Object.assign(new Error("write EPIPE"), { code: "EPIPE" });
+    const stdout = new Writable({ write: (_chunk, _as, done) => done(writes++ ? broken : null) });
+    const code = await main(["consume", "shell", "-g", "g", "-a", server.address], {
+      stdin: new PassThrough(),
+      stdout,
+      stderr: new PassThrough(),
+      env: {},
+      pid: process.pid,
+      onEndSignal: () => () => undefined,
+      exit: () => undefined,
+    });
+    assert.equal(code, 0);
+
+    const following = beginCli(["consume", "shell", "-g", "g", "-f", "-a", server.address]);
+    await following.says(/d\n/);
+    following.signal("SIGINT");
+    assert.deepEqual(await following.ended, { code: 0, stdout: "c\nd\n", stderr: "" });
+    assert.deepEqual(await cli("consume shell -g g"), { code: 0, stdout: "", stderr: "" });
+    assert.equal((await cli("consume shell -g h --from 3 --order key")).stdout, "d\n");
+  });
+
+  test("consume --group refuses what it cannot do", async () => {
+    for (const [line, message] of [
+      ["-g g -p 0", /leave out --partition/],
+      ["-g g --last 1", /leave out --last/],
+      ["-g g --stale", /leave out --stale/],
+      ["-g a.b", /cannot be the name of a group/],
+      ["--order key", /needs --group/],
+      ["missing -g g", /no topic "missing"/],
+    ] as const) {
+      const { code, stderr } = await cli(`consume ${line}`);
+      assert.notEqual(code, 0);
+      assert.match(stderr, message);
+    }
+  });
+});
