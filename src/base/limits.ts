@@ -164,9 +164,11 @@ export const consumerCloseMs = 25_000;
 /** A worker extends its leases so often within their duration, and reports a handler after so many. */
 export const extensionsPerLease = 6;
 export const slowHandlerLeases = 10;
-/** The first run of a worker, the work in later ones, and the interval of results within a run. */
+/** The first run of a worker, the work in later ones, and the time after which the rest is released. */
 export const runRecordsFirst = 10;
 export const runMs = 1_000;
+export const runMsMax = 3_000;
+/** The interval of results within a run. */
 export const runProgressMs = 100;
 /** A worker starts handlers for this time before it lets the event loop turn. */
 export const workerTurnMs = 10;

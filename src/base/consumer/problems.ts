@@ -78,6 +78,18 @@ function textOf(thrown: unknown): string {
     const { name, message } = thrown;
     return name === "ProglogError" ? message : `${name}: ${message}`;
   }
-  const isObject = typeof thrown === "object" && thrown !== null;
-  return isObject ? JSON.stringify(thrown) : String(thrown);
+  if (typeof thrown === "object") return JSON.stringify(thrown);
+  // eslint-disable-next-line @typescript-eslint/no-base-to-string -- it is no object
+  return String(thrown);
+}
+
+/** The first frame of an error's stack in the program's own code, with a leading space; or nothing. */
+export function describeOrigin(thrown: unknown): string {
+  try {
+    const frames = (thrown as Error).stack?.match(/(?<=^ {4})at .*/gm) ?? [];
+    const frame = frames.find((each) => !/node_modules|node:|<anonymous>\)/.test(each));
+    return frame === undefined ? "" : ` (${textPrefix(frame, limits.errorTextCharsMax)})`;
+  } catch {
+    return "";
+  }
 }

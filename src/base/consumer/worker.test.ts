@@ -158,6 +158,7 @@ test("a handler can throw anything, postpone and reject; only a finished record 
   assert.deepEqual(outputs[0]?.record.value, new TextEncoder().encode("kept"));
   assert.equal(outputs.length, 1);
   assert.equal(script.warnings.length, 4);
+  assert.match(script.warnings[0] ?? "", /TypeError: x+ \(at .*worker\.test\.ts/);
   assert.match(
     script.warnings[1] ?? "",
     /offset 1 .* attempt 1 .*"orders.billing.dead" at failure 10\): undefined/,
@@ -312,6 +313,15 @@ test("a loop reports its progress within a run, and break returns the record at 
   await last.answer();
   await loop;
   assert.deepEqual([script.isRunning, script.warnings], [false, []]);
+});
+
+test("a run that takes too long is released, and the next one is shorter", async () => {
+  const script = new Script({ order: "partition" });
+  void script.consumer.run(() => (script.blockedMs += 4_000), { concurrency: 1 });
+  await (await script.call()).answer([lease("a", 0, 1, 2)]);
+  await (await script.call()).answer();
+  const { results, request } = await script.call();
+  assert.deepEqual([results, request.runRecords], [["a release 1"], 1]);
 });
 
 test("after refused outputs, no later result finishes their record", async () => {

@@ -8,7 +8,7 @@ import { Handling } from "./delivery.ts";
 import { type Answer, Exchange, type WorkerIdentity } from "./exchange.ts";
 import { HeldLease } from "./held-lease.ts";
 import { nextTurn, type WorkerPorts } from "./ports.ts";
-import { describeError, describeRecord, type Problems } from "./problems.ts";
+import { describeError, describeOrigin, describeRecord, type Problems } from "./problems.ts";
 import type { WorkOutcome, WorkRefusal } from "./work.ts";
 
 export interface WorkerOptions extends WorkerIdentity {
@@ -167,13 +167,17 @@ export class Worker {
   }
 
   #start(held: HeldLease, nowMs: number): void {
-    if (nowMs >= held.startUntilMs) {
+    if (held.next > 0 && nowMs - held.takenMs >= limits.runMsMax) {
+      // Records have become slower, and other partitions must not wait for the rest of this run.
+      this.#adaptRuns(held);
+      this.#giveUp(held, "release");
+    } else if (nowMs >= held.startUntilMs) {
       held.isStalled = true;
       this.#extend(held);
-      return;
+    } else {
+      held.handling = new Handling(this.#ports, held.lease, held.next, nowMs);
+      void this.#handle(held, held.handling);
     }
-    held.handling = new Handling(this.#ports, held.lease, held.next, nowMs);
-    void this.#handle(held, held.handling);
   }
 
   /** Lets results and extensions leave, which handlers that never wait for I/O would prevent. */
@@ -230,7 +234,9 @@ export class Worker {
       const error = describeError(thrown);
       this.#leave(held, handling, error);
       this.#giveUp(held, "fail", undefined, error);
-      this.#problems.ofRecord(thrown, record, () => this.#describeFailure(record, error));
+      this.#problems.ofRecord(thrown, record, () =>
+        this.#describeFailure(record, error + describeOrigin(thrown)),
+      );
     }
     this.#advance();
   }
@@ -301,9 +307,9 @@ export class Worker {
   }
 
   /** A short run lets workers take turns at a partition, and a long one needs fewer commits. */
-  #adaptRuns({ lease, takenMs }: HeldLease): void {
+  #adaptRuns({ next, takenMs }: HeldLease): void {
     const tookMs = Math.max(1, this.#ports.clock.monotonic() - takenMs);
-    const fitting = Math.floor((lease.records.length * limits.runMs) / tookMs);
+    const fitting = Math.floor((next * limits.runMs) / tookMs);
     this.#runRecords = Math.max(1, Math.min(fitting, limits.runRecordsMax));
   }
 

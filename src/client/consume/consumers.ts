@@ -25,6 +25,7 @@ export class Consumers {
   readonly #connection: Connection;
   readonly #ports: WorkerPorts;
   readonly #running = new Set<RunningConsumer>();
+  #isClosing = false;
   #afterLast: (() => void) | undefined;
 
   constructor(connection: Connection) {
@@ -55,16 +56,22 @@ export class Consumers {
    * a handler that may be its caller. `disconnect` then follows later, because the result must be sent.
    */
   async close(disconnect: () => Promise<void>): Promise<void> {
+    const last = (): Promise<void> => {
+      this.#isClosing = false;
+      this.#afterLast = undefined;
+      return disconnect();
+    };
+    this.#isClosing = true;
     await Promise.all(Array.from(this.#running, (consumer) => consumer.close()));
-    if (this.areRunning) this.#afterLast = () => void disconnect();
-    else await disconnect();
+    if (this.areRunning) this.#afterLast = () => void last();
+    else await last();
   }
 
   #started(consumer: RunningConsumer): () => void {
     const release = keepAlive();
     this.#running.add(consumer);
-    // It was started while the client closes.
-    if (this.#afterLast !== undefined) queueMicrotask(() => void consumer.close());
+    // The consumer can be closed only when it has completed its start.
+    if (this.#isClosing) queueMicrotask(() => void consumer.close());
     return () => {
       release();
       this.#running.delete(consumer);

@@ -41,6 +41,9 @@ exports.underFakeTimers = async (load, fake, when) => {
   try {
     await useClient(client);
     await server.client().topic("clicks").produce({ value: "third" });
+    const consumer = client.topic("clicks").consumer("counter", { backoff: { delayMsMin: 5 } });
+    const handler = ({ attempt }) => (attempt === 1 ? assert.fail("once") : consumer.close());
+    await consumer.run(handler, { onError() {} });
     assert.equal(fake.count(), 0);
   } finally {
     await client.close();
