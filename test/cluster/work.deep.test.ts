@@ -101,7 +101,7 @@ test("a user's topic with the name of the state stays whole, until the user dele
     await using log = await openLog(directory);
     await log.topic(CONSUMERS_TOPIC).append([{ value: "mine" }]);
   }
-  const agent = await cluster.start(0);
+  const agent = await cluster.start(0, { nodeName: "local" });
   await cluster.untilLed();
   await agent.commitLog.append({ value: null }, ORDERS);
   const { status, error } = await postWork(agent.rpcAddress, POLL);
