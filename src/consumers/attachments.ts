@@ -4,6 +4,7 @@ import {
   checkTopicName,
   DEFAULT_TOPIC,
   encodeBatch,
+  isInternalName,
   partitionOfKey,
   ProglogError,
   recordSize,
@@ -14,7 +15,7 @@ import type { RecordInput, TargetedBatch, TopicPartition, WorkOutput } from "../
 import type { Changes } from "../dispatch/index.ts";
 import type { Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
-import { checkRange, exceedsCall, invalid, isInternal } from "./request.ts";
+import { checkRange, exceedsCall, invalid } from "./request.ts";
 
 export interface Attachment extends TopicPartition {
   readonly record: RecordInput;
@@ -82,7 +83,7 @@ function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachme
   if (topic === DEFAULT_TOPIC || topic === "") {
     throw invalid(`the topic "${DEFAULT_TOPIC}" cannot take outputs: use another topic`);
   }
-  if (isInternal(topic)) throw invalid(`the topic "${topic}" is internal`);
+  if (isInternalName(topic)) throw invalid(`the topic "${topic}" is internal`);
   checkTopicName(topic);
   checkRecord(record);
   const count = topics.named(topic)?.partitionCount;

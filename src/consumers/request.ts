@@ -1,11 +1,5 @@
 /** The checks of a worker's call that need no state. */
-import {
-  checkTopicName,
-  CONSUMERS_TOPIC,
-  GROUPS_TOPIC,
-  ProglogError,
-  recordBytes,
-} from "../base/index.ts";
+import { checkTopicName, isInternalName, ProglogError, recordBytes } from "../base/index.ts";
 import type { WorkOutput, WorkRequest, WorkResult, WorkSettings } from "../base/index.ts";
 import type { Poll } from "../dispatch/index.ts";
 import * as limits from "./limits.ts";
@@ -23,7 +17,7 @@ const ANY = Number.MAX_SAFE_INTEGER;
 export function checkWorkRequest(request: WorkRequest): void {
   const { topic, group, results, topicEpoch } = request;
   checkTopicName(topic);
-  if (isInternal(topic)) throw invalid(`consumers cannot read "${topic}", which is internal`);
+  if (isInternalName(topic)) throw invalid(`consumers cannot read "${topic}", which is internal`);
   if (!GROUP_NAME.test(group) || group.length > limits.consumerNameCharsMax) {
     throw invalid(
       `${quoted(group)} cannot be the group of a consumer: a name has 1 to ${limits.consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
@@ -43,10 +37,6 @@ export function checkWorkRequest(request: WorkRequest): void {
   }
   for (const result of results) checkResult(result);
   checkOutputsTotal(results);
-}
-
-export function isInternal(topic: string): boolean {
-  return topic === CONSUMERS_TOPIC || topic === GROUPS_TOPIC;
 }
 
 /** The call with the defaults of its settings. */

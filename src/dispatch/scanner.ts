@@ -15,14 +15,13 @@ export function scanFor(lane: Lane, records: SourceRecords, budget: Budget): boo
   const { source } = lane;
   lane.scanFrom = Math.max(lane.scanFrom, records.lowest);
   budget.steps -= 1;
-  if (lane.scanFrom >= source.cursor) {
-    giveUp(lane);
-    return true;
+  if (lane.scanFrom < source.cursor) {
+    const range = records.keysAt(lane.scanFrom, "scan");
+    if (range === undefined) return false;
+    budget.steps -= range.offsets.length + source.behind.size;
+    scan(source, range, records.lowest);
   }
-  const range = records.keysAt(lane.scanFrom, "scan");
-  if (range === undefined) return false;
-  budget.steps -= range.offsets.length + source.behind.size;
-  scan(source, range, records.lowest);
+  if (lane.scanFrom >= source.cursor && lane.known < lane.count) dropMissing(lane);
   return true;
 }
 
@@ -52,11 +51,14 @@ function scan(source: Source, { from, to, offsets, keys }: KeyRange, lowest: num
   }
 }
 
-/** The lane's remaining records were removed or erased after the cursor had counted them. */
-function giveUp(lane: Lane): void {
+/** The records that the scan has not found were removed or erased after the cursor had counted them. */
+function dropMissing(lane: Lane): void {
   const { source } = lane;
-  countSkipped(source, lane.count);
-  source.pending -= lane.count;
-  lane.count = 0;
+  const missing = lane.count - lane.known;
+  countSkipped(source, missing);
+  source.pending -= missing;
+  source.behind.delete(lane);
+  lane.count -= missing;
+  source.group.context.changes.lane(lane);
   place(lane);
 }

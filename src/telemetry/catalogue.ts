@@ -113,6 +113,9 @@ export const DEFINITIONS: readonly Definition[] = [
     // Only the pairs with the largest lag have one.
     ["group", "topic"],
   ),
+  counter("consumer_records_total", "On the leader: records of consumers, by outcome.", [
+    "outcome",
+  ]),
 
   // Connections.
   gauge("connections", "Open connections of the RPC port."),

@@ -17,6 +17,7 @@ import type {
   WorkResponse,
   WorkResult,
 } from "../../base/index.ts";
+import { inflateInPieces } from "../../compression/index.ts";
 import { ClusterLog } from "../../replica/index.ts";
 import type { Replica } from "../../replica/index.ts";
 import { FakeClock } from "../../replica/testing/harness.ts";
@@ -139,15 +140,18 @@ export class Rig {
 
 /** Runs a test with the topic `orders`. */
 export function withRig(run: (rig: Rig) => Promise<void>, partitions = 1): Promise<void> {
-  return withReplica(async (replica) => {
-    const rig = new Rig(replica);
-    try {
-      await rig.createTopic(KEY.topic, partitions);
-      await run(rig);
-    } finally {
-      rig.consumers.close();
-    }
-  });
+  return withReplica(
+    async (replica) => {
+      const rig = new Rig(replica);
+      try {
+        await rig.createTopic(KEY.topic, partitions);
+        await run(rig);
+      } finally {
+        rig.consumers.close();
+      }
+    },
+    { inflate: inflateInPieces },
+  );
 }
 
 export function requestOf(fields: Partial<WorkRequest>): WorkRequest {

@@ -1,0 +1,139 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import * as limits from "./limits.ts";
+import type { Offered } from "./offer.ts";
+import { Quota } from "./quota.ts";
+import { Fixture } from "./testing/fixture.ts";
+
+const fronts = (offered: readonly Offered[]): number[] => offered.map(({ from }) => from);
+const only = (offered: readonly Offered[]): Offered =>
+  offered.length === 1 ? (offered[0] as Offered) : assert.fail(`${offered.length} leases`);
+
+test("a lane with more records than it remembers gets all of them in order", () => {
+  const fixture = new Fixture("key");
+  const count = 2 * limits.laneOffsetsMax + 100;
+  fixture.records.keys = new Array<number>(count).fill(7);
+  for (let offset = 0; offset < count; offset++) {
+    const lease = only(fixture.lease());
+    assert.equal(lease.from, offset);
+    assert.ok(fixture.core.context.offsetsKept < limits.laneOffsetsMax);
+    fixture.report(lease);
+  }
+  assert.deepEqual([fixture.group.laneCount, fixture.core.context.offsetsKept], [0, 0]);
+});
+
+test("the cursor passes a long backlog in several turns, and stores only its number", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [...new Array<number>(3 * limits.groupStepsPerTurn).fill(7), 8];
+  const turns = Array.from({ length: 4 }, () => fronts(fixture.lease()));
+  assert.deepEqual(turns, [[0], [], [], [3 * limits.groupStepsPerTurn]]);
+  assert.ok(fixture.log.every(({ length }) => length < 100));
+});
+
+test("the backoff doubles up to its limit, with jitter, and the last attempt dooms the record", () => {
+  const fixture = new Fixture("none");
+  fixture.records.keys = new Array<number>(50).fill(1);
+  for (const expectedMs of [100, 200]) {
+    for (const lease of fixture.lease({ maxLeases: 50 })) fixture.report(lease, "fail");
+    const lanes = [...(fixture.group.partitions[0]?.lanes.values() ?? [])];
+    const ratios = lanes.map(({ notBeforeMs }) => (notBeforeMs - fixture.nowMs) / expectedMs);
+    assert.ok(ratios.every((ratio) => ratio >= 0.8 && ratio <= 1.2) && new Set(ratios).size > 10);
+    fixture.pass(1.2 * expectedMs);
+  }
+  fixture.report(only(fixture.lease({ maxLeases: 1 })), "fail");
+  assert.equal(fixture.group.doomed.first?.failures, 3);
+});
+
+for (const order of ["key", "partition"] as const) {
+  test(`in the order ${order}, only the record that ends its process is doomed`, () => {
+    const fixture = new Fixture(order);
+    const poison = 2;
+    fixture.records.keys = [1, 2, 3, 4, 5];
+    let crashes = 0;
+    for (let turn = 0; turn < 20 && fixture.group.doomed.first === undefined; turn++) {
+      const leases = fixture.lease({ runRecords: 10 });
+      if (leases.some(({ from, to }) => from <= poison && poison < to)) {
+        crashes += 1;
+        fixture.failOver();
+        fixture.pass(1_000);
+      } else for (const lease of leases) fixture.report(lease);
+    }
+    const { first, last } = fixture.group.doomed;
+    assert.deepEqual([first?.from, last?.from, first?.failures, crashes], [poison, poison, 0, 4]);
+  });
+}
+
+test("a worker is drained for a probe and then has it alone, but neither for long", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [1];
+  const expire = (): void => {
+    fixture.lease({ worker: "crashing", maxLeases: 1 });
+    fixture.pass(1_000);
+  };
+  expire();
+  fixture.lease({ worker: "crashing" });
+  fixture.records.keys.push(2, 3, 4);
+  const slow = only(fixture.lease({ maxLeases: 1, leaseMs: 60_000 }));
+  fixture.pass(1_000);
+  assert.deepEqual([slow.from, fronts(fixture.lease())], [1, []]);
+  fixture.pass(1_000);
+  const probe = only(fixture.lease());
+  assert.deepEqual([probe.from, fronts(fixture.lease())], [0, []]);
+  fixture.pass(500);
+  fixture.report(probe, "extend");
+  fixture.pass(500);
+  assert.deepEqual(fronts(fixture.lease()), [2, 3]);
+});
+
+test("with endless attempts, expiries make no dead letter", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [1];
+  for (let attempt = 1; attempt <= 6; attempt++) {
+    assert.equal(only(fixture.lease({ isEndless: true })).attempt, attempt);
+    fixture.pass(1_000);
+    fixture.pass(limits.backoffMsMax);
+  }
+});
+
+test("a dead letter and a newer record of its key take turns", () => {
+  const fixture = new Fixture("key");
+  fixture.records.keys = [7, 7];
+  fixture.letters.keys = [7, 7];
+  let lease = only(fixture.lease());
+  assert.equal(fixture.core.redrive(fixture.group, 9, 0, 2), 2);
+  assert.deepEqual(fixture.lease(), []);
+  const partitions = [lease.source.partition];
+  for (let turn = 0; turn < 3; turn++) {
+    fixture.report(lease);
+    lease = only(fixture.lease());
+    partitions.push(lease.source.partition);
+  }
+  assert.deepEqual(partitions, [0, -1, 0, -1]);
+});
+
+test("partitions take turns", () => {
+  const fixture = new Fixture("none", 3);
+  for (const records of fixture.partitions) records.keys = new Array<number>(1_000).fill(1);
+  const leases = Array.from({ length: 20 }, () => fixture.lease()).flat();
+  assert.equal(new Set(leases.map(({ source }) => source)).size, 3);
+});
+
+test("when other groups have filled the table of lanes, a group still has a few", () => {
+  const fixture = new Fixture("none");
+  fixture.records.keys = new Array<number>(100).fill(1);
+  fixture.core.context.lanes.add("other", limits.lanesMax);
+  assert.equal(fixture.lease({ maxLeases: 100, leaseMs: 60_000 }).length, limits.groupLanesMin);
+  fixture.core.context.awake.clear();
+  fixture.pass(limits.laneRoomCheckMs);
+  assert.ok(fixture.core.context.awake.has(fixture.group));
+});
+
+test("a subject leaves room for the next one", () => {
+  const quota = new Quota(1_000);
+  const filled = ["ann", "bob", ""].map((subject) => {
+    let count = 0;
+    for (; quota.admits(subject, 1); count++) quota.add(subject, 1);
+    return count;
+  });
+  assert.deepEqual(filled, [750, 187, 63]);
+});
