@@ -40,6 +40,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "grpc",
     "groups",
     "coordinator",
+    "dispatch",
     "consumers",
     "kafka",
   ],

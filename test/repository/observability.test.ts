@@ -29,6 +29,8 @@ async function metricsOfUsedServer(t: Parameters<typeof startServer>[0]): Promis
   await client.topic("orders", { create: true }).produce({ value: Buffer.from("x") });
   const { kafkaAddress = "" } = agent;
   await commitOffsets(kafkaAddress, "readers", { topic: "orders", committed: [0] }, tls.ca);
+  const consumer = client.topic("orders").consumer("search");
+  await consumer.run(() => void consumer.close());
   await client.read(0);
   await assert.rejects(client.produce({ value: Buffer.from("x") }, { expectedOffset: 9 }));
   const response = await fetch(`http://${agent.healthAddress}/metrics`);
