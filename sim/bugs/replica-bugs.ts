@@ -5,9 +5,16 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "engine-answers-before-fsync",
     file: "src/log/appender.ts",
-    find: '    if (this.#options.fsync) await this.#sync();\n    this.#options.observer.measure("log_group_entries", group.length);',
-    replace: '    this.#options.observer.measure("log_group_entries", group.length);',
+    find: "position + bytes.length);\n    await this.#sync();",
+    replace: "position + bytes.length);",
     why: "entries count as durable before the fsync",
+  },
+  {
+    name: "overwrite-not-durable",
+    file: "src/log/appender.ts",
+    find: "this.#awaitSync(writer.write(bytes, position))",
+    replace: "this.#file.write(bytes, position)",
+    why: "entries that overwrite zeros count as durable after an ordinary write",
   },
   {
     name: "vote-not-written",

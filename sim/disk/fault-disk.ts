@@ -53,6 +53,7 @@ export class FaultDisk implements Disk {
       draw: (n) => below(options.random, n),
       fileAt: (path) => tree.findFile(path, "write"),
       hasName: (file) => filesBelow(tree.root, "names").includes(file),
+      reopen: ({ stored, path }) => this.#opened(path, () => stored, true),
       closed: (file) => this.#open.delete(file),
     };
   }
@@ -206,12 +207,15 @@ export class FaultDisk implements Disk {
   }
 
   /** Created once: closures are expensive, and files are opened often. */
-  readonly #openNow = (path: string, mode: "read" | "write" | "create" | "replace"): DiskFile => {
+  readonly #openNow = (path: string, mode: "read" | "write" | "create" | "replace"): DiskFile =>
+    this.#opened(path, () => this.#fileFor(path, mode), mode !== "read");
+
+  #opened(path: string, find: () => StoredFile, isWritable: boolean): OpenFile {
     if (this.#open.size >= this.openFilesMax) throw diskError("EMFILE", "open", path);
-    const file = new OpenFile(this.#home, this.#fileFor(path, mode), path, mode !== "read");
+    const file = new OpenFile(this.#home, find(), path, isWritable);
     this.#open.add(file);
     return file;
-  };
+  }
 
   #fileFor(path: string, mode: "read" | "write" | "create" | "replace"): StoredFile {
     if (mode === "read" || mode === "write") return this.#tree.findFile(path, "open");

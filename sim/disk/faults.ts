@@ -4,6 +4,8 @@ export type DiskCallKind =
   | "open"
   | "read"
   | "write"
+  /** The first half of a write with `O_DSYNC`. A `sync` follows before the caller gets a response. */
+  | "durableWrite"
   | "truncate"
   | "sync"
   | "size"

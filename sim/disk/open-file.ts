@@ -1,5 +1,5 @@
 import { assert } from "../../src/base/index.ts";
-import type { DiskFile } from "../../src/log/index.ts";
+import type { DiskFile, DurableWriter } from "../../src/log/index.ts";
 import type { CallQueue } from "./call-queue.ts";
 import { diskError, type Effect } from "./faults.ts";
 import { PAGE_BYTES, readView } from "./pages.ts";
@@ -20,6 +20,8 @@ export interface FileHome {
   fileAt(path: string): StoredFile;
   /** Whether a process could open the file. */
   hasName(file: StoredFile): boolean;
+  /** Opens a file that is open already once more. */
+  reopen(file: OpenFile): OpenFile;
   closed(file: OpenFile): void;
 }
 
@@ -60,12 +62,39 @@ export class OpenFile implements DiskFile {
   }
 
   write(bytes: Uint8Array, position: number): Promise<void> {
+    return this.#write("write", bytes, position);
+  }
+
+  async openDurable(): Promise<DurableWriter> {
+    this.#assertOpen();
+    const other = await this.#home.queue.perform({
+      kind: "open",
+      path: this.path,
+      run: () => this.#home.reopen(this),
+    });
+    return {
+      write: (bytes, position) => other.#writeDurably(bytes, position),
+      close: () => other.close(),
+    };
+  }
+
+  /** Like the kernel: a write, then a sync. A crash can come between them, and each can fail. */
+  async #writeDurably(bytes: Uint8Array, position: number): Promise<void> {
+    const { dirty, volatile } = this.stored;
+    // A real disk would sync only the written range, and the sync here would hide that.
+    assert(dirty.size === 0, `${this.path} must have no unsynced pages before a durable write`);
+    assert(position + bytes.length <= volatile.length, "a durable write must be an overwrite");
+    await this.#write("durableWrite", bytes, position);
+    await this.sync();
+  }
+
+  #write(kind: "write" | "durableWrite", bytes: Uint8Array, position: number): Promise<void> {
     this.#assertOpen();
     const { path, stored } = this;
     const home = this.#home;
     const writable = this.#writable;
     return home.queue.perform({
-      kind: "write",
+      kind,
       path,
       position,
       bytes: bytes.length,

@@ -68,7 +68,7 @@ export abstract class DiskMachine extends Machine {
   }
 
   override failDisk(random: Random): void {
-    const kind = chance(random, 0.5) ? "sync" : "write";
+    const kind = chance(random, 0.5) ? "sync" : (["write", "durableWrite"] as const);
     this.disk.inject({ kind }, { error: "EIO", keep: below(random, 3) });
   }
 
@@ -135,7 +135,7 @@ export abstract class DiskMachine extends Machine {
       callsMax: 0,
       delayMs: ({ kind }) => {
         if (kind === "sync" || kind === "syncDirectory") return this.site.syncMs();
-        return kind === "write" ? 0.05 : this.site.swarm.readMs;
+        return kind === "write" || kind === "durableWrite" ? 0.05 : this.site.swarm.readMs;
       },
     });
   }

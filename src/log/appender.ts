@@ -15,6 +15,8 @@ import { cursorAfter } from "./segment/scan.ts";
 import type { Cursor } from "./segment/scan.ts";
 import type { SegmentList } from "./segment/segment-list.ts";
 import { createSegment } from "./segment/segment.ts";
+import { ZerosAhead } from "./zeros-ahead.ts";
+import type { ZerosAheadDeps } from "./zeros-ahead.ts";
 
 /**
  * Queued between entries when a segment is full: the state at this point, for the next segment's
@@ -36,6 +38,7 @@ export interface AppenderDeps {
   readonly files: FilePool;
   readonly stateFile: StateFile;
   readonly tail: TailCache;
+  readonly space: ZerosAheadDeps["space"];
   readonly control: Control;
   readonly end: Cursor;
   readonly commitIndex: number;
@@ -63,6 +66,7 @@ export class Appender {
   readonly #files: FilePool;
   readonly #stateFile: StateFile;
   readonly #tail: TailCache;
+  readonly #zeros: ZerosAhead;
   readonly #state: SideState;
   readonly #replay: () => Promise<Control>;
 
@@ -101,6 +105,10 @@ export class Appender {
     this.#files = deps.files;
     this.#stateFile = deps.stateFile;
     this.#tail = deps.tail;
+    this.#zeros = new ZerosAhead({
+      segmentBytesMax: deps.options.segmentBytesMax,
+      space: deps.space,
+    });
     this.#state = deps.options.state;
     this.#replay = deps.replay;
     this.#control = deps.control;
@@ -186,6 +194,7 @@ export class Appender {
     this.#exclusive = true;
     this.#cancelFence?.();
     try {
+      await this.#cutZeros();
       return await work();
     } catch (error) {
       // The disk was full before the truncation began; the log is unchanged.
@@ -250,6 +259,7 @@ export class Appender {
     }
     this.#cancelFence?.();
     this.#failure ??= new ProglogError("CLOSED", "the log is closed");
+    await this.#zeros.forget();
     await this.#file.close();
   }
 
@@ -352,12 +362,26 @@ export class Appender {
       positions.push(start + at);
       at = writeEntry(buffer, at, entry);
     }
-    await this.#file.write(buffer.subarray(0, at), start);
-    if (this.#options.fsync) await this.#sync();
+    if (this.#options.fsync) await this.#writeDurably(buffer.subarray(0, at), start);
+    else await this.#file.write(buffer.subarray(0, at), start);
     this.#options.observer.measure("log_group_entries", group.length);
     this.#options.observer.count("log_written_bytes_total", at);
     this.#recordGroup(group, positions, start + at);
     await this.#keepMark();
+  }
+
+  async #writeDurably(bytes: Uint8Array, position: number): Promise<void> {
+    const writer = this.#zeros.writerFor(position, bytes.length);
+    // Every error of this call counts as a failed fsync, even `ENOSPC`.
+    if (writer !== undefined) return this.#awaitSync(writer.write(bytes, position));
+    await this.#file.write(bytes, position);
+    await this.#zeros.extend(this.#file, position + bytes.length);
+    await this.#sync();
+  }
+
+  /** Makes the file of the active segment end with its last frame, durably. */
+  async #cutZeros(): Promise<void> {
+    if (await this.#zeros.cut(this.#file, this.#segments.active.sizeBytes)) await this.#sync();
   }
 
   /** Publishes a written group to readers. The next fence confirms it. */
@@ -392,6 +416,8 @@ export class Appender {
     if (!this.#unfenced) return;
     const { active } = this.#segments;
     if (!this.#options.fsync) await this.#syncRelaxed();
+    this.#zeros.rest();
+    await this.#cutZeros();
     const end = this.#putFence(this.#bufferOf(FENCE_BYTES), active.head.salt);
     try {
       await this.#file.write(this.#buffer.subarray(0, end), active.sizeBytes);
@@ -416,10 +442,14 @@ export class Appender {
     this.#durable = end;
   }
 
-  async #sync(): Promise<void> {
+  #sync(): Promise<void> {
+    return this.#awaitSync(this.#file.sync());
+  }
+
+  async #awaitSync(sync: Promise<void>): Promise<void> {
     const { clock, observer } = this.#options;
     const startedAt = clock.monotonic();
-    await durably(this.#file.sync());
+    await durably(sync);
     observer.measure("log_fsync_duration_seconds", (clock.monotonic() - startedAt) / 1_000);
   }
 
@@ -453,6 +483,8 @@ export class Appender {
 
   async #roll({ roll }: Roll): Promise<void> {
     if (!this.#options.fsync) await this.#syncRelaxed();
+    // Recovery compares the length of the file with that in the next segment's `.side`.
+    await this.#cutZeros();
     const ended = this.#segments.active;
     const place = { ...this.#options, files: this.#files };
     const { segment, file } = await createSegment(place, {
@@ -502,6 +534,7 @@ export class Appender {
     }
     this.#isTruncating = true;
     try {
+      await this.#zeros.forget();
       await this.#file.truncate(this.#segments.active.sizeBytes);
       // Entries reported as not appended must not reappear after a power failure.
       await durably(this.#file.sync());

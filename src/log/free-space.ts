@@ -1,7 +1,7 @@
 import { randomBytes } from "node:crypto";
 import { isError, ProglogError } from "../base/index.ts";
 import { isDiskFull } from "./disk/disk-errors.ts";
-import type { Disk, DiskFile } from "./disk/disk.ts";
+import type { Disk, DiskFile, DurableWriter } from "./disk/disk.ts";
 import * as limits from "./limits.ts";
 import type { ResolvedLogOptions } from "./options.ts";
 
@@ -226,6 +226,10 @@ class OverwritableFile implements DiskFile {
 
   hasName(): Promise<boolean> {
     return this.#file.hasName?.() ?? Promise.resolve(true);
+  }
+
+  openDurable(): Promise<DurableWriter | undefined> {
+    return this.#file.openDurable?.() ?? Promise.resolve(undefined);
   }
 
   close(): Promise<void> {

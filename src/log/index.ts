@@ -7,7 +7,7 @@
  * stored and served unchanged. Each entry has an *index* among all entries and the *base offset* of
  * its records, so no translation table is needed.
  *
- * Waiting entries share one write and one `fdatasync` (`appender.ts`). Every
+ * Waiting entries share one write and one fsync (`appender.ts`, `zeros-ahead.ts`). Every
  * write starts with a *fence* that records what was durable before it. With the fences, recovery
  * after a crash distinguishes an incomplete write, which was never acknowledged and is truncated,
  * from damage to durable data, which is never truncated and is reported as `DATA_LOSS`.
@@ -34,7 +34,7 @@ export {
   openDataDirectory,
 } from "./directory/data-directory.ts";
 export { diskFull } from "./disk/disk-errors.ts";
-export type { Disk, DiskFile } from "./disk/disk.ts";
+export type { Disk, DiskFile, DurableWriter } from "./disk/disk.ts";
 export { overlayDisk } from "./disk/overlay-disk.ts";
 export { realDisk, syncDirectory, syncDirectorySync } from "./disk/real-disk.ts";
 export type { Control, SideState } from "./format/control-entries.ts";

@@ -16,6 +16,13 @@ export const topicsEmptiedMax = 100;
 /** The initial size of the buffer for a write. */
 export const writeBufferBytesInitial: number = 256 * KiB;
 
+/** Zeros are written ahead after this many groups of at most this size, without an idle fence. */
+export const zerosAfterGroups = 8;
+export const zerosGroupBytesMax: number = 64 * KiB;
+/** The zeros that are written at once. The append that waits for them is slower. */
+export const zerosBytesMin: number = 64 * KiB;
+export const zerosBytesMax: number = 1 * MiB;
+
 /** The same for very small entries. */
 export const indexIntervalEntries = 1_000;
 /** The indexes of sealed segments in memory. */

@@ -123,6 +123,7 @@ export class Log implements AsyncDisposable {
       files,
       segments: this.#segments,
       tail: this.#tail,
+      space: this.#space,
       replay: () => this.#replay(),
     });
     this.#reclaim = new Reclaim({

@@ -11,6 +11,8 @@ test("killed or powered off at every disk call: no acknowledged entry is lost, a
   assert.equal(whole.error, undefined);
   const calls = whole.disk.callCount;
   assert.ok(calls > 150, `${calls} calls`);
+  const overwrites = whole.disk.calls.filter(({ kind }) => kind === "durableWrite").length;
+  assert.ok(overwrites > 0, "the workload writes zeros ahead, and overwrites them");
   for (let at = 1; at <= calls; at++) {
     for (const [i, crash] of [undefined, ...CRASHES].entries()) {
       // Tests every fourth combination of call and kind of crash, so that each call has one or two
@@ -21,6 +23,41 @@ test("killed or powered off at every disk call: no acknowledged entry is lost, a
       await labelled(`call ${at}, ${JSON.stringify(crash ?? "kill")}`, () =>
         recoversFrom(next, journal),
       );
+    }
+  }
+});
+
+test("powered off at every call of a burst, whose zeros and groups have several pages", async () => {
+  const options = { segmentBytesMax: 100_000, freeBytesMin: 0 };
+  const burst = async (disk: FaultDisk, acknowledged: string[]): Promise<void> => {
+    await prepare(disk);
+    const log = await openOn(disk, options);
+    for (let n = 0; n < 22; n++) {
+      const value = `${n} `.padEnd(n < 8 ? 100 : 9_000, "x");
+      appendBatch(log, [value]);
+      await log.sync();
+      acknowledged.push(value);
+    }
+    await log.close();
+  };
+  const whole = new FaultDisk({ random: seededRandom(1) });
+  await burst(whole, []);
+  const first = whole.calls.find(({ kind }) => kind === "durableWrite")?.number;
+  assert.ok(first !== undefined);
+  for (let at = first - 6; at < whole.callCount; at++) {
+    for (const [i, crash] of CRASHES.entries()) {
+      const disk = new FaultDisk({ random: seededRandom(at * 10 + i) });
+      const acknowledged: string[] = [];
+      disk.stopAfter(at);
+      await Promise.race([burst(disk, acknowledged), disk.stopped]);
+      await labelled(`call ${at}, ${JSON.stringify(crash)}`, async () => {
+        const log = await openOn(disk.crash(crash), options);
+        assert.deepEqual(log.recovery.damage, []);
+        assert.equal((await log.verify()).size, 0);
+        const { values } = await readAll(log);
+        assert.deepEqual(values.slice(0, acknowledged.length), acknowledged);
+        assert.ok(values.length <= acknowledged.length + 1);
+      });
     }
   }
 });

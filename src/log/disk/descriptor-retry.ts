@@ -4,7 +4,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { isOutOfDescriptors, isShortage, silentObserver, systemClock } from "../../base/index.ts";
 import type { Observer } from "../../base/index.ts";
 import * as limits from "../limits.ts";
-import type { Disk, DiskFile } from "./disk.ts";
+import type { Disk, DiskFile, DurableWriter } from "./disk.ts";
 
 export interface RetryingDiskOptions {
   /** Closes a spare descriptor. Returns false if there is none. */
@@ -115,6 +115,11 @@ class RetryingFile implements DiskFile {
 
   hasName(): Promise<boolean> {
     return this.#file.hasName?.() ?? Promise.resolve(true);
+  }
+
+  /** Not repeated: the log also works without it. */
+  openDurable(): Promise<DurableWriter | undefined> {
+    return this.#file.openDurable?.() ?? Promise.resolve(undefined);
   }
 
   close(): Promise<void> {

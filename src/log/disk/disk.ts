@@ -43,5 +43,19 @@ export interface DiskFile {
    * method cannot tell.
    */
   hasName?(): Promise<boolean>;
+  /**
+   * Opens the file once more, for writes that need no `sync`. Undefined, or missing, unless such a
+   * write is as durable as `sync`, and the file system overwrites bytes in place.
+   */
+  openDurable?(): Promise<DurableWriter | undefined>;
+  close(): Promise<void>;
+}
+
+export interface DurableWriter {
+  /**
+   * Overwrites bytes of a file that has no unsynced changes, and resolves when they are durable.
+   * Every error may be that of a failed fsync, so the call must not be repeated.
+   */
+  write(bytes: Uint8Array, position: number): Promise<void>;
   close(): Promise<void>;
 }

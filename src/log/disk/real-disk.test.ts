@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile, spawnSync } from "node:child_process";
 import { closeSync, fsyncSync, openSync } from "node:fs";
-import { chmod, mkdtemp, readFile, rm, stat, symlink, writeFile } from "node:fs/promises";
+import { chmod, mkdtemp, readFile, rename, rm, stat, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -11,6 +11,7 @@ import { promisify } from "node:util";
 import { skipUnless } from "../../../test/support/require.ts";
 import {
   freeBytesOf,
+  hasDurableOverwrites,
   ownersDisk,
   realDisk,
   syncDirectory,
@@ -165,3 +166,21 @@ test("free space is computed from fragments, not from transfer sizes", () => {
   // ZFS has large fragments.
   assert.equal(bytes(ZFS, 128 * 1024), 131_072_000);
 });
+
+test("O_DSYNC replaces fdatasync only on Linux, and not on copy-on-write file systems", () => {
+  const [ext4, xfs, btrfs, zfs, overlay] = [0xef53, 0x58465342, 0x9123683e, 0x2fc12fc1, 0x794c7630];
+  for (const type of [ext4, xfs]) assert.equal(hasDurableOverwrites("linux", type), true);
+  for (const type of [btrfs, zfs, overlay])
+    assert.equal(hasDurableOverwrites("linux", type), false);
+  for (const os of ["darwin", "win32"]) assert.equal(hasDurableOverwrites(os, ext4), false);
+});
+
+test("a file whose name belongs to another one is not opened for durable writes", () =>
+  withDirectory(async (directory) => {
+    const path = join(directory, "file");
+    const file = await realDisk.open(path, "create");
+    await writeFile(`${path}.next`, "");
+    await rename(`${path}.next`, path);
+    assert.equal(await file.openDurable?.(), undefined);
+    await file.close();
+  }));

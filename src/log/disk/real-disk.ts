@@ -3,7 +3,7 @@ import { dirname } from "node:path";
 import { promisify } from "node:util";
 import { assert } from "../../base/index.ts";
 import { symbolicLinkError } from "./disk-errors.ts";
-import type { Disk, DiskFile } from "./disk.ts";
+import type { Disk, DiskFile, DurableWriter } from "./disk.ts";
 
 /**
  * The disk of the operating system. It uses Node's callback API, which needs about a quarter less
@@ -23,7 +23,7 @@ const fchown = promisify(fs.fchown);
 const fsync = promisify(fs.fsync);
 
 // Windows has no O_NOFOLLOW. Undefined counts as 0 here.
-const { O_RDONLY, O_RDWR, O_CREAT, O_EXCL, O_TRUNC, O_NOFOLLOW } = fs.constants;
+const { O_RDONLY, O_RDWR, O_CREAT, O_EXCL, O_TRUNC, O_NOFOLLOW, O_DSYNC } = fs.constants;
 const FLAGS = {
   read: O_RDONLY | O_NOFOLLOW,
   write: O_RDWR | O_NOFOLLOW,
@@ -103,6 +103,18 @@ async function makeDirectory(directory: string): Promise<void> {
     await makeDirectory(dirname(directory));
     await mkdir(directory, DIRECTORY_MODE);
   }
+}
+
+/** `f_type` of ext4 and XFS on Linux. */
+const IN_PLACE_TYPES: readonly number[] = [0xef53, 0x58465342];
+
+/**
+ * Whether `O_DSYNC` can replace `fdatasync` for overwrites. Linux runs the same code for both. On
+ * macOS, only Node's `fdatasync` flushes the drive's cache (`F_FULLFSYNC`). On copy-on-write file
+ * systems an overwrite needs space, and its `ENOSPC` could not be told from a failed fsync.
+ */
+export function hasDurableOverwrites(platform: string, fileSystemType: number): boolean {
+  return platform === "linux" && IN_PLACE_TYPES.includes(fileSystemType);
 }
 
 class RealFile implements DiskFile {
@@ -192,6 +204,28 @@ class RealFile implements DiskFile {
     return this.#call((resolve, reject) => {
       fs.fstat(this.#descriptor, (error, stats) => {
         if (error === null) resolve(stats.nlink > 0);
+        else reject(error);
+      });
+    });
+  }
+
+  async openDurable(): Promise<DurableWriter | undefined> {
+    if (!hasDurableOverwrites(process.platform, (await statfs(this.#path)).type)) return undefined;
+    const other = new RealFile(this.#path, await open(this.#path, FLAGS.write | O_DSYNC), true);
+    // The name may belong to another file by now.
+    const isSame = await Promise.all([this.#identity(), other.#identity()]).then(
+      ([mine, its]) => mine === its,
+      () => false,
+    );
+    if (isSame) return other;
+    await other.close();
+    return undefined;
+  }
+
+  #identity(): Promise<string> {
+    return this.#call((resolve, reject) => {
+      fs.fstat(this.#descriptor, { bigint: true }, (error, stats) => {
+        if (error === null) resolve(`${stats.dev}:${stats.ino}`);
         else reject(error);
       });
     });

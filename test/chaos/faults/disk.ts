@@ -112,13 +112,16 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
     {
       kind: "slow-fsync",
       lane: "disk",
-      title: "each fdatasync is slow",
+      title: "each write and fdatasync is slow",
       missing: needsStrace,
       run: (stage) =>
         touching(stage, "slow-fsync", async (place) => {
           const delayMs = 20 + below(stage.random, 400);
           stage.target += ` by ${delayMs} ms`;
-          await injecting(place, `delay_enter=${delayMs * 1_000}`, () => stage.hold(1_000, 5_000));
+          // A write with O_DSYNC is also an fsync.
+          await injecting(place, "fdatasync,pwrite64", `delay_enter=${delayMs * 1_000}`, () =>
+            stage.hold(1_000, 5_000),
+          );
         }),
     },
     {
@@ -129,7 +132,7 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
       run: (stage) =>
         touching(stage, "failing-fsync", async (place) => {
           place.mayEnd = [IO_FAILED];
-          await injecting(place, "error=EIO", () =>
+          await injecting(place, "fdatasync", "error=EIO", () =>
             stage.until(() => place.server === undefined, 5_000).then(() => undefined),
           );
           if (place.server !== undefined) await stage.lab.end(place.at, "SIGKILL");
@@ -146,15 +149,16 @@ async function transferTo({ lab }: Stage, to: string): Promise<void> {
   await operator.ask("TransferLeadership", { to }).catch(() => undefined);
 }
 
-/** Changes the result of a running server's fdatasync with strace until the work is done. */
+/** Changes the result of a running server's system calls with strace until the work is done. */
 async function injecting(
   { server }: Place,
+  calls: string,
   outcome: string,
   work: () => Promise<void>,
 ): Promise<void> {
   if (server === undefined) return;
-  const words = ["-f", "-p", String(server.pid), "-o", "/dev/null", "-e", "trace=fdatasync"];
-  const tracer = spawn("strace", [...words, "-e", `inject=fdatasync:${outcome}`], {
+  const words = ["-f", "-p", String(server.pid), "-o", "/dev/null", "-e", `trace=${calls}`];
+  const tracer = spawn("strace", [...words, "-e", `inject=${calls}:${outcome}`], {
     stdio: "ignore",
   });
   const ended = once(tracer, "close");

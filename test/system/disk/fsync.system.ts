@@ -1,9 +1,11 @@
 /** Failing system calls, and kills during system calls, with strace. */
 import assert from "node:assert/strict";
 import { execFileSync } from "node:child_process";
+import { readFileSync, statfsSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect } from "../../../src/client/index.ts";
+import { hasDurableOverwrites } from "../../../src/log/disk/real-disk.ts";
 import { makeFolder } from "../../support/program.ts";
 import { skipUnless } from "../../support/require.ts";
 import { AgentProcess } from "../support/agent.ts";
@@ -36,8 +38,9 @@ function under(call: string, outcome: string, paths: readonly string[] = []): st
 
 for (const [call, nth] of [
   ["fdatasync", "12"],
-  ["fdatasync", "25"],
-  ["fdatasync", "60"],
+  // Under load, most groups are written with O_DSYNC, and later fdatasyncs take seconds to come.
+  ["fdatasync", "16"],
+  ["pwrite64", "60"],
   ["pwrite64", "40+"],
 ] as const) {
   const name = `${call} number ${nth} of a server fails: it exits with 74, and the next start has all acknowledged records`;
@@ -71,6 +74,46 @@ for (const [call, nth] of [
   });
 }
 
+test(
+  "each acknowledgement follows an fdatasync, or a write with O_DSYNC",
+  needsStrace,
+  async (t) => {
+    const folder = makeFolder(t);
+    const run = new EngineRun(join(folder, "data"));
+    const trace = join(folder, "trace");
+    // With -z, a call is printed in one line when it has succeeded.
+    const traced = ["-f", "-z", "-y", "-o", trace, "-e", "trace=openat,pwrite64,fdatasync,write"];
+    const groups = 300;
+    const options = { writers: 1, groups, segmentBytesMax: 100_000, under: ["strace", ...traced] };
+    assert.equal(await run.start(options).ended, 0);
+    const withDsync = new Set<string>();
+    const unsynced = new Set<string>();
+    let [acknowledgements, overwrites, isWritten] = [0, 0, false];
+    for (const line of readFileSync(trace, "utf8").split("\n")) {
+      const [, opened] = /openat\(.* = (\d+)</.exec(line) ?? [];
+      const [, call, descriptor = "", path = ""] = /(\w+)\((\d+)<([^>]*\.log)>/.exec(line) ?? [];
+      if (opened !== undefined) {
+        if (line.includes("O_DSYNC")) withDsync.add(opened);
+        else withDsync.delete(opened);
+      } else if (call === "pwrite64") {
+        isWritten = true;
+        if (withDsync.has(descriptor)) overwrites += 1;
+        else unsynced.add(path);
+      } else if (call === "fdatasync") {
+        unsynced.delete(path);
+      } else if (/write\(1<.*"ack /.test(line)) {
+        assert.deepEqual({ isWritten, unsynced: [...unsynced] }, { isWritten: true, unsynced: [] });
+        isWritten = false;
+        acknowledgements += 1;
+      }
+    }
+    assert.equal(acknowledgements, groups);
+    assert.equal(overwrites > 0, hasDurableOverwrites(process.platform, statfsSync(folder).type));
+    await run.verify("all");
+    t.diagnostic(`${overwrites} of ${groups} groups were written with O_DSYNC`);
+  },
+);
+
 test("a file system that cannot fsync directories is supported", needsStrace, async (t) => {
   // The log uses fdatasync for files, so fsync is called for directories only.
   const refusing = under("fsync", "error=EINVAL");
@@ -85,8 +128,8 @@ test("a file system that cannot fsync directories is supported", needsStrace, as
   assert.equal(await server.ended, 0, server.stderr);
 });
 
-/** Enough appends for several segments. */
-const APPENDS = { writers: 2, groups: 6, segmentBytesMax: 1500, env: ONE_THREAD } as const;
+/** Enough appends for several segments, and for zeros ahead of the last ones. */
+const APPENDS = { writers: 2, groups: 11, segmentBytesMax: 1500, env: ONE_THREAD } as const;
 
 test(
   "a start whose fdatasync fails exits with 74, and the next one succeeds",
