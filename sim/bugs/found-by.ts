@@ -62,6 +62,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
     replicas: 3,
     minutes: 1,
   },
+  "overwrite-not-durable": { by: "scenario", name: "power-cut-in-burst" },
   "vote-not-written": { by: "sim", subject: "replica", seed: 1, replicas: 3, minutes: 1 },
   "durable-out-of-order": { by: "sim", subject: "replica", seed: 1, replicas: 5, minutes: 1 },
   "begins-anew-too-soon": { by: "scenario", name: "taken-back" },

@@ -22,7 +22,7 @@ import { termNotDurable } from "./core/term-not-durable.ts";
 import { twoChanges } from "./core/two-changes.ts";
 import { voteThenCrash } from "./core/vote-then-crash.ts";
 import { cutAndPower } from "./log/cut.ts";
-import { markerInstallation, shortLog } from "./log/engine.ts";
+import { markerInstallation, powerCutInBurst, shortLog } from "./log/engine.ts";
 import { fullDisk } from "./log/full-disk.ts";
 import { retentionAfterDeletion } from "./log/retention.ts";
 import { aBA, replacedOnItsWay } from "./replica/a-b-a.ts";
@@ -89,6 +89,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "cut-without-room": cutWithoutRoom,
   "marker-without-room": markerWithoutRoom,
   "full-disk": fullDisk,
+  "power-cut-in-burst": powerCutInBurst,
   "taken-back": takenBack,
   "lost-marker": lostMarker,
   deletions,

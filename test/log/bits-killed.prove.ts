@@ -14,7 +14,7 @@ export const proof: Proof = {
   isInProcess: true,
   async run(part) {
     const from = await image(BYTES, "killed");
-    const bits = from.disk.medium.bytes(`${SEGMENT}.log`).length * 8;
+    const bits = from.sizeBytes * 8;
     const lastGroup = from.groups.at(-1) ?? 0;
     let flips = 0;
     let lost = 0;

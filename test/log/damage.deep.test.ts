@@ -24,7 +24,8 @@ test("one flipped bit per byte of a closed segment: no wrong byte is returned, a
 // `npm run prove -- bits-killed` flips every bit.
 test("one flipped bit per byte of an unclosed segment: only records of the last group may be lost", async () => {
   const from = await image(4096, "killed");
-  const bytes = from.disk.medium.bytes(`${SEGMENT}.log`).length;
+  // Also the zeros where the next fence would be.
+  const bytes = from.sizeBytes + FENCE_BYTES;
   const lastGroup = from.groups[from.groups.length - 1] as number;
   for (let byte = 0; byte < bytes; byte++) {
     const disk = from.disk.clone();

@@ -13,6 +13,8 @@ export interface Image {
   readonly values: readonly string[];
   /** The first offset of each group of entries. */
   readonly groups: readonly number[];
+  /** The size of the frames. After a kill, zeros can follow them. */
+  readonly sizeBytes: number;
 }
 
 /** A segment of about `bytes` bytes in groups of two batches, either closed, killed or idle. */
@@ -36,7 +38,7 @@ export async function image(bytes: number, end: "closed" | "killed" | "idle"): P
     await log.saveHardState(log.hardState);
     await log.sync();
   }
-  return { disk: disk.kill("none"), values, groups };
+  return { disk: disk.kill("none"), values, groups, sizeBytes: log.sizeBytes };
 }
 
 /** The value at each offset, or `undefined` if the read fails with `DATA_LOSS`. */

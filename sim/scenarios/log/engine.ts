@@ -57,6 +57,21 @@ export async function shortLog(): Promise<readonly Violation[]> {
   return [{ rule: "I10", message: `the log ends at ${lastIndex} and reports no damage` }];
 }
 
+/** The power fails after each append of a burst. The later ones overwrite zeros, without an fsync. */
+export async function powerCutInBurst(): Promise<readonly Violation[]> {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  const log = await open(disk);
+  for (let index = 1; index <= ENTRIES; index++) {
+    log.append(noopOf(index, 1));
+    await log.sync();
+    const { lastIndex, damage } = await open(disk.clone().crash({ keep: "none" }));
+    if (lastIndex === index && damage.length === 0) continue;
+    const message = `entry ${index} was acknowledged, but the log ends at ${lastIndex} or is damaged`;
+    return [{ rule: "I7", message }];
+  }
+  return [];
+}
+
 /** A log whose entries are durable, with a synced position that says so. */
 export async function filledLog(): Promise<{ readonly disk: FaultDisk; readonly last: string }> {
   const world = new World(1);

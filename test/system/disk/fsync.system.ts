@@ -128,8 +128,8 @@ test("a file system that cannot fsync directories is supported", needsStrace, as
   assert.equal(await server.ended, 0, server.stderr);
 });
 
-/** Enough appends for several segments, and for zeros ahead of the last ones. */
-const APPENDS = { writers: 2, groups: 11, segmentBytesMax: 1500, env: ONE_THREAD } as const;
+/** Enough appends for several segments. */
+const APPENDS = { writers: 2, groups: 6, segmentBytesMax: 1500, env: ONE_THREAD } as const;
 
 test(
   "a start whose fdatasync fails exits with 74, and the next one succeeds",
