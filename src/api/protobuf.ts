@@ -5,7 +5,7 @@
  *
  * Source: https://protobuf.dev/programming-guides/encoding/
  */
-import { assert, ProglogError } from "../base/index.ts";
+import { assert, ProglogError, putUtf8, utf8Length } from "../base/index.ts";
 
 export const VARINT = 0;
 export const FIXED64 = 1;
@@ -315,6 +315,13 @@ export class ProtoWriter {
     if (text === "") return;
     this.open(field, Buffer.byteLength(text));
     this.#at += this.bytes.write(text, this.#at);
+  }
+
+  /** For short text, such as a name. Its size is that of `utf8Length`. */
+  shortTextField(field: number, text: string): void {
+    const length = utf8Length(text);
+    this.open(field, length);
+    this.#at = putUtf8(this.bytes, this.#at, text, length);
   }
 
   #negative(value: number): void {

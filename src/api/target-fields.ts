@@ -1,5 +1,5 @@
 /** The fields that name the topic of a request. They have the same numbers in all messages. */
-import { DEFAULT_TOPIC } from "../base/index.ts";
+import { DEFAULT_TOPIC, utf8Length } from "../base/index.ts";
 import type { ProtoReader, ProtoWriter } from "./protobuf.ts";
 import { lengthDelimitedSize, varintFieldSize } from "./protobuf.ts";
 
@@ -53,7 +53,7 @@ export function readTarget(reader: ProtoReader, into: MutableTarget): boolean {
 
 export function targetSize(target: RequestedTarget): number {
   const { log, partition = 0, create = false, topicEpoch = 0, topicEpochMin = 0 } = target;
-  const name = log === "" ? 0 : lengthDelimitedSize(LOG_FIELD, Buffer.byteLength(log));
+  const name = log === "" ? 0 : lengthDelimitedSize(LOG_FIELD, utf8Length(log));
   return (
     name +
     varintFieldSize(PARTITION_FIELD, partition) +
@@ -65,7 +65,7 @@ export function targetSize(target: RequestedTarget): number {
 
 export function writeTarget(writer: ProtoWriter, target: RequestedTarget): void {
   const { log, partition = 0, create = false, topicEpoch = 0, topicEpochMin = 0 } = target;
-  if (log !== "") writer.bytesField(LOG_FIELD, Buffer.from(log));
+  if (log !== "") writer.shortTextField(LOG_FIELD, log);
   writer.varintField(PARTITION_FIELD, partition);
   writer.varintField(CREATE_FIELD, Number(create));
   writer.varintField(EPOCH_FIELD, topicEpoch);

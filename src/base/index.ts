@@ -118,4 +118,5 @@ export { unknownOptions } from "./input/unknown-options.ts";
 export { Warnings } from "./input/warnings.ts";
 export { putVarint, VarintReader, varintSize } from "./records/varint.ts";
 export * as limits from "./limits.ts";
+export { putUtf8, utf8Length } from "./utf8.ts";
 export { withFields } from "./with-fields.ts";
