@@ -2,6 +2,18 @@ import { builtinModules } from "node:module";
 
 import tseslint from "typescript-eslint";
 
+const INSTANCEOF_ERROR = {
+  selector: "BinaryExpression[operator='instanceof'][right.name='Error']",
+  message: "Use isError(): under Jest, errors of Node's modules are no instances of Error.",
+};
+
+// On Node 20, `{ ...a, b }` takes 50 times as long as named fields, and its garbage survives
+// collections of the young generation. Outside of functions, a literal is evaluated only once.
+const LEADING_SPREAD = {
+  selector: ":function ObjectExpression[properties.length>1] > SpreadElement:first-child",
+  message: "An object that begins with a spread is slow: write its fields, or use withFields().",
+};
+
 const PURE = {
   // What decides must not do: no I/O, no clock, no chance, no waiting.
   files: ["src/raft/**/*.ts", "src/gossip/**/*.ts", "src/groups/**/*.ts", "src/dispatch/**/*.ts"],
@@ -48,14 +60,27 @@ const JEST = {
   files: ["src/**/*.ts"],
   ignores: ["**/*.test.ts", "**/*.system.ts", "src/*/testing/**", "src/cli/**"],
   rules: {
-    "no-restricted-syntax": [
-      "error",
-      {
-        selector: "BinaryExpression[operator='instanceof'][right.name='Error']",
-        message: "Use isError(): under Jest, errors of Node's modules are no instances of Error.",
-      },
-    ],
+    "no-restricted-syntax": ["error", INSTANCEOF_ERROR],
   },
+};
+
+const HOT = {
+  // Every record or request passes through these folders.
+  files: ["src/{client,grpc,http,service,replica,transport}/**/*.ts"],
+  ignores: [
+    ...JEST.ignores,
+    "src/http/openapi*.ts",
+    "src/transport/{gossip,serf-rpc}/**",
+    "src/transport/port/tls-listener.ts",
+  ],
+  rules: { "no-restricted-syntax": ["error", INSTANCEOF_ERROR, LEADING_SPREAD] },
+};
+
+const HOT_AND_PURE = {
+  // A later setting of a rule replaces an earlier one.
+  files: ["src/raft/**/*.ts"],
+  ignores: JEST.ignores,
+  rules: { "no-restricted-syntax": [...PURE.rules["no-restricted-syntax"], LEADING_SPREAD] },
 };
 
 export default tseslint.config(
@@ -115,6 +140,8 @@ export default tseslint.config(
   { files: ["**/*.mjs", "**/*.js"], ...tseslint.configs.disableTypeChecked },
   { files: ["scripts/**", "bench/**", "src/cli/**"], rules: { "no-console": "off" } },
   JEST,
+  HOT,
   PURE,
+  HOT_AND_PURE,
   BROWSER,
 );

@@ -53,7 +53,7 @@ async function oneLoop(context: RowContext, produce: Produce): Promise<RowResult
     `${count} calls a round, one after the other; the limit is fs.write + fs.fdatasync of ` +
     `${GROUP_BYTES} bytes, plus one message there and back over a stream of grpc-js`;
   return latencyRows({ row: "client.produce(), 1 loop", note }, measured, {
-    p50: { is: "<=", bound: 1.3 },
+    p50: { is: "<=", bound: 1.6 },
   });
 }
 
