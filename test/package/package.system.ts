@@ -35,7 +35,10 @@ async function installAndUse(
   runProgram("npm", ["init", "--yes"], { cwd });
   runProgram("npm", [...install, "--omit=dev", "--no-audit", "--no-fund"], { cwd });
   const installed = readdirSync(join(cwd, "node_modules")).filter((name) => !name.startsWith("."));
-  assert.deepEqual(installed, ["proglog"]);
+  assert.deepEqual(
+    installed.filter((name) => !install.includes(name)),
+    ["proglog"],
+  );
 
   const env = freePorts(join(folder, "data"));
   const server = await startProgram(t, "npx", ["proglog", "dev"], { cwd, env });
