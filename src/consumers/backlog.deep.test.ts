@@ -34,8 +34,9 @@ test("at the limit of lanes new keys wait, also with the next leader", () =>
       await rig.report(...leases.map((lease) => resultOf(lease, "fail", fields)));
       failed += leases.length;
     }
+    // The failures are more than the growth after which the state is rewritten.
+    const state = rig.topics.partition({ topic: CONSUMERS_TOPIC, partition: 0 });
+    await rig.until(() => (state?.lowestOffset ?? 0) > 0);
     await rig.failOver();
     assert.deepEqual([await rig.lease(), rig.summary.waitingLanes], [[], limits.groupLanesMax]);
-    // The failures were more than the growth after which the state is rewritten.
-    assert.ok((rig.topics.listed.named(CONSUMERS_TOPIC)?.partitions[0]?.lowestOffset ?? 0) > 0);
   }));
