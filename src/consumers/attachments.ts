@@ -6,6 +6,7 @@ import {
   encodeBatch,
   isInternalName,
   partitionOfKey,
+  isInternalName,
   ProglogError,
   recordSize,
   unknownPartition,
