@@ -31,6 +31,8 @@ export interface BatchQueueOptions {
   readonly compressor: Compressor | undefined;
   /** Called when a compressed batch can be sent. */
   readonly compressed: () => void;
+  /** Called for the first record of each batch that names no partition. */
+  readonly unnamed: (target: RequestedTarget) => void;
 }
 
 /** A request, and its size without compression. */
@@ -50,8 +52,8 @@ export interface Outgoing {
 export class BatchQueue {
   readonly #options: BatchQueueOptions;
   readonly #own: Lane;
-  /** The partitions that this producer has written to, by topic and number. */
-  readonly #lanes = new Map<string, (Lane | undefined)[]>();
+  /** The partitions that this producer has written to, by number and topic. Most have the number 0. */
+  readonly #lanes: (Map<string, Lane> | undefined)[] = [];
   /** Their number, without its own. */
   #othersCount = 0;
   /** The lanes of a whole topic, by partition. Empty while their number is unknown. */
@@ -84,8 +86,13 @@ export class BatchQueue {
   readonly #spareBytes: number;
   /** The time read in this turn of the event loop; 0: not read yet. */
   #turnMs = 0;
-  /** Batches sealed so far. */
-  sealedTotal = 0;
+  /** The bytes that were added to open batches since `steps` has changed. */
+  #stepBytes = 0;
+  /**
+   * Changes when the sender should let the event loop run: after each sealed batch. Batches of many
+   * partitions never get full, so also after as many bytes, once they are large enough to be sent.
+   */
+  steps = 0;
 
   constructor(options: BatchQueueOptions) {
     this.#options = options;
@@ -206,7 +213,13 @@ export class BatchQueue {
       return this.#place(record, target, nowMs);
     }
     const sent = this.#lastIn(lane);
-    if (target === undefined && (record.key ?? null) === null) this.#keyless = lane.open;
+    const named = target ?? this.#options.target;
+    const batch = lane.open as PendingBatch;
+    if (named.partition === undefined && !batch.hasUnnamed) {
+      batch.hasUnnamed = true;
+      this.#options.unnamed(named);
+    }
+    if (target === undefined && (record.key ?? null) === null) this.#keyless = batch;
     return sent;
   }
 
@@ -238,11 +251,16 @@ export class BatchQueue {
     if (!builder.add(record, nowMs)) return false;
     this.#openBytes += builder.size - sizeBefore;
     this.#openRecords += 1;
+    this.#stepBytes += builder.size - sizeBefore;
+    if (this.#stepBytes > this.#options.batchBytesMax && this.#open.size > 1) {
+      const share = this.#shareOf(this.#openBytes, this.#openRecords);
+      if (share >= limits.producerGrownShare) this.#step();
+    }
     return true;
   }
 
   #laneOf(target: RequestedTarget): Lane {
-    let lane = this.#lanes.get(target.log || DEFAULT_TOPIC)?.[target.partition ?? 0];
+    let lane = this.#lanes[target.partition ?? 0]?.get(target.log || DEFAULT_TOPIC);
     if (lane !== undefined) return lane;
     if (this.#othersCount >= limits.partitionsMax) {
       const message = `a producer can write to ${limits.partitionsMax} partitions: open another producer`;
@@ -256,9 +274,7 @@ export class BatchQueue {
 
   #enter(lane: Lane): void {
     const { log, partition = 0 } = lane.target;
-    const lanes = this.#lanes.get(log || DEFAULT_TOPIC) ?? [];
-    lanes[partition] = lane;
-    this.#lanes.set(log || DEFAULT_TOPIC, lanes);
+    (this.#lanes[partition] ??= new Map<string, Lane>()).set(log || DEFAULT_TOPIC, lane);
   }
 
   /**
@@ -424,7 +440,12 @@ export class BatchQueue {
     lane.open = undefined;
     lane.builder = undefined;
     this.#builders.release(builder);
-    this.sealedTotal += 1;
+    this.#step();
+  }
+
+  #step(): void {
+    this.steps += 1;
+    this.#stepBytes = 0;
   }
 
   #allocate(bytes: number): Buffer {

@@ -49,6 +49,7 @@ function* saturated(topicOf: (n: number) => string): Generator<PendingBatch, nev
     isWholeTopic: false,
     compressor: undefined,
     compressed: () => undefined,
+    unnamed: () => undefined,
   });
   queue.stampWith(undefined);
   const sent: PendingBatch[] = [];

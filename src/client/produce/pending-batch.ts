@@ -58,6 +58,8 @@ export class PendingBatch {
   recordCount = 0;
   /** The turnover of the producer's buffer when the batch got its first record. */
   readonly openedAt: number;
+  /** It has a record for which the caller named no partition. */
+  hasUnnamed = false;
   /** The batch was sent on more than one stream. */
   isSentAgain = false;
   /** The number of streams on which it was sent and that did not report its outcome. */

@@ -144,6 +144,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       isWholeTopic,
       compressor: compressorFor(options.compression),
       compressed: () => this.#delivery.pump(),
+      unnamed: (to) => calls.unnamed.used(to),
     });
     this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
       answered: (answer, to) => calls.acknowledged(to, answer),
@@ -299,10 +300,9 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
   }
 
   #put(record: RecordInput, target: RequestedTarget | undefined): Sent<A> | undefined {
-    this.#calls.unnamed.used(target ?? this.#target);
-    const sealedBefore = this.#queue.sealedTotal;
+    const { steps } = this.#queue;
     const sent = this.#queue.put(record, target) as Sent<A> | undefined;
-    if (this.#queue.sealedTotal !== sealedBefore) {
+    if (this.#queue.steps !== steps) {
       // Must be scheduled before the new batch's own `setImmediate`, so that the sender continues
       // first.
       this.#turn ??= this.#nextTurn();
