@@ -58,6 +58,21 @@ groups:
           severity: warning
         annotations:
           summary: "The consumer group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.topic }} and does not catch up"
+      # With the default of ten attempts, a record that always fails is a dead letter before this.
+      - alert: ProglogConsumerStuck
+        expr: max by (job, group, topic) (proglog_consumer_group_oldest_age_seconds) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The consumer group {{ $labels.group }} has not finished a record of {{ $labels.topic }} for {{ $value | humanizeDuration }}"
+      - alert: ProglogConsumerDeadLetters
+        expr: max by (job, group, topic) (proglog_consumer_group_dead_records) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The consumer group {{ $labels.group }} has {{ $value }} dead letters of {{ $labels.topic }}"
       - alert: ProglogServerErrors
         expr: >
           sum by (instance) (rate(proglog_calls_total{code=~"INTERNAL|UNKNOWN|DATA_LOSS|UNAVAILABLE|5.."}[5m]))

@@ -33,12 +33,13 @@ export function startGroups(
     deleteBefore: (offset) =>
       replica.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
     onLeaderChange,
-    isKafkaGroup: () => Promise.resolve(false),
+    isKafkaGroup: (name) => groups.isKafkaGroup(name),
     clock,
     observer,
   });
-  const groups = new GroupService({
+  const groups: GroupService = new GroupService({
     topics,
+    consumers,
     control,
     onLeaderChange,
     initialDelayMs: config.kafkaGroupDelay,

@@ -10,9 +10,20 @@ test("requests and answers about consumer groups are decoded as they were encode
     const request = { prefix: "a", after, limit: 7, log };
     assert.deepEqual(ListGroups.decodeRequest(ListGroups.encodeRequest(request)), request);
   }
-  const groups = [
-    { name: "", state: "Empty", members: 0, lagRecords: 2 ** 53 - 1, owner: "shop", sizeBytes: 55 },
-  ];
+  const figures = {
+    members: 0,
+    lagRecords: 2 ** 53 - 1,
+    sizeBytes: 55,
+    waitingLanes: 1,
+    deadRecords: 2,
+  };
+  const groups = (["kafka", "consumer"] as const).map((kind) => ({
+    name: "",
+    kind,
+    state: "Empty",
+    owner: "shop",
+    ...figures,
+  }));
   const page = { groups, more: true };
   assert.deepEqual(ListGroups.decodeResponse(ListGroups.encodeResponse(page)), page);
 
@@ -22,6 +33,7 @@ test("requests and answers about consumer groups are decoded as they were encode
   }
   const details: ControlMethods["DescribeGroup"]["response"] = {
     name: "g",
+    kind: "consumer",
     state: "Stable",
     protocolType: "consumer",
     lagRecords: 2,
@@ -40,19 +52,51 @@ test("requests and answers about consumer groups are decoded as they were encode
       end: 2,
       lagRecords: committed,
       member: null,
+      problem: committed === null ? null : "damaged",
+    })),
+    topics: (["key", "partition", "none"] as const).map((order) => ({
+      topic: "t",
+      order,
+      workers: ["w"],
+      lagRecords: 1,
+      leasedRecords: 2,
+      waitingLanes: 3,
+      deadTopic: "t.g.dead",
+      deadRecords: 4,
+      skippedRecords: 5,
+      lanes: ["", null].map((worker) => ({
+        partition: 1,
+        offset: 2 ** 40,
+        redriven: worker === null,
+        worker,
+        failures: 2,
+        expiries: 3,
+        waitMs: 4,
+        ageMs: 5,
+        error: "e",
+      })),
     })),
   };
   assert.deepEqual(DescribeGroup.decodeResponse(DescribeGroup.encodeResponse(details)), details);
 
   for (const to of ["start", "end", 0, 7, new Date(0), new Date(1_000)] as const) {
     for (const partition of [undefined, 0]) {
-      const request = { group: "g", topic: "t", partition, to, log };
+      const request = { group: "g", topic: "t", partition, to, order: undefined, log };
       assert.deepEqual(ResetGroup.decodeRequest(ResetGroup.encodeRequest(request)), request);
     }
   }
   const partitions = [0, null].map((oldOffset) => ({ partition: 0, oldOffset, newOffset: 5 }));
-  const reset = ResetGroup.decodeResponse(ResetGroup.encodeResponse({ partitions }));
-  assert.deepEqual(reset, { partitions });
+  const reset = ResetGroup.decodeResponse(ResetGroup.encodeResponse({ topic: "t", partitions }));
+  assert.deepEqual(reset, { topic: "t", partitions });
+  const reorder = {
+    group: "g",
+    topic: "",
+    partition: undefined,
+    to: undefined,
+    order: "none",
+    log,
+  } as const;
+  assert.deepEqual(ResetGroup.decodeRequest(ResetGroup.encodeRequest(reorder)), reorder);
 });
 
 test("a reset without a valid position is refused", () => {
@@ -64,4 +108,17 @@ test("a reset without a valid position is refused", () => {
   }
   const withoutPosition = DeleteGroup.encodeRequest(request);
   assert.throws(() => ResetGroup.decodeRequest(withoutPosition), invalid);
+});
+
+test("a skip names an offset, and a reset a known order", () => {
+  const { SkipRecord, RedriveGroup, ResetGroup } = CONTROL_METHODS;
+  const group = { group: "g", topic: "t", log: "" };
+  const request = { partition: 0, offset: 0, redriven: true, ...group };
+  assert.deepEqual(SkipRecord.decodeRequest(SkipRecord.encodeRequest(request)), request);
+  const invalid = { code: "INVALID_ARGUMENT" };
+  for (const wrong of [{ offset: -1 }, { offset: NaN }, { partition: 2 ** 32 }]) {
+    assert.throws(() => SkipRecord.encodeRequest({ ...request, ...wrong }), invalid);
+  }
+  assert.throws(() => SkipRecord.decodeRequest(RedriveGroup.encodeRequest(group)), invalid);
+  assert.throws(() => ResetGroup.encodeRequest({ ...group, order: "keys" as never }), invalid);
 });

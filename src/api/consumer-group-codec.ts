@@ -1,5 +1,14 @@
-/** The methods of `cluster.v1` for the consumer groups of Kafka clients. */
+/** The methods of `cluster.v1` for consumer groups. */
 import { ProglogError } from "../base/index.ts";
+import type {
+  ConsumerOrder,
+  GroupDetails,
+  GroupKind,
+  GroupPage,
+  GroupPosition,
+  GroupTopic,
+  ResetPartition,
+} from "../base/index.ts";
 import * as wire from "./gen/cluster/v1/cluster_pb.ts";
 import { decode, encode, safe } from "./messages.ts";
 import type { MethodRow } from "./messages.ts";
@@ -12,81 +21,30 @@ export interface ListGroupsRequest {
   readonly limit: number;
 }
 
-/** A consumer group in a list. */
-export interface GroupSummary {
-  readonly name: string;
-  /** Kafka's name of the state, such as `Stable` or `Empty`. */
-  readonly state: string;
-  /** The number of members. */
-  readonly members: number;
-  /** The sum over all partitions with a committed offset or a member. */
-  readonly lagRecords: number;
-  /** The subject in whose share the group is; empty if clients have no names, or if it is not known yet. */
-  readonly owner: string;
-  /** Its size in that share. */
-  readonly sizeBytes: number;
-}
-
-export interface GroupPage {
-  readonly groups: readonly GroupSummary[];
-  /** There are more groups after the last one. */
-  readonly more: boolean;
-}
-
-export interface GroupMember {
-  readonly id: string;
-  /** The name of a static member; null for others. */
-  readonly instanceId: string | null;
-  readonly clientId: string;
-  readonly clientHost: string;
-}
-
-export interface GroupPartition {
-  readonly topic: string;
-  readonly partition: number;
-  /** The offset of the next record to process; null if none is committed. */
-  readonly committed: number | null;
-  /** One past the highest committed record of the partition. */
-  readonly end: number;
-  /**
-   * The records from `committed` on that are not deleted; all of them without a committed offset, for
-   * which a server of release 0.2.0 answers null.
-   */
-  readonly lagRecords: number | null;
-  /** The id of the member that has the partition; null if none has it. */
-  readonly member: string | null;
-}
-
-export interface GroupDetails {
-  readonly name: string;
-  readonly state: string;
-  /** `consumer` for consumers; empty for a group that has only committed offsets. */
-  readonly protocolType: string;
-  readonly lagRecords: number;
-  readonly members: readonly GroupMember[];
-  /** By topic and partition: those with a committed offset, and those that a member has. */
-  readonly partitions: readonly GroupPartition[];
-  /** Members and partitions that are missing, because the answer would be too large. */
-  readonly omitted: number;
-}
-
-/** A position in a partition: its start or end, an offset, or the first record since a time. */
-export type GroupPosition = "start" | "end" | number | Date;
-
-export interface ResetGroupRequest {
+export interface GroupTopicRequest {
   readonly group: string;
-  readonly topic: string;
+  /** Can be missing if consumers use the name for only one topic. */
+  readonly topic?: string | undefined;
+}
+
+export interface ResetGroupRequest extends GroupTopicRequest {
   /** Default: all partitions of the topic. */
   readonly partition?: number | undefined;
-  /** `none` deletes the committed offsets, and the answer has no partitions. */
-  readonly to: GroupPosition | "none";
+  /**
+   * `none` deletes the committed offsets, and the answer has no partitions. Can be missing with `order`:
+   * each partition then continues at its lowest unfinished offset.
+   */
+  readonly to?: GroupPosition | "none" | undefined;
+  /** The new order of a group of consumers. */
+  readonly order?: ConsumerOrder | undefined;
 }
 
-export interface ResetPartition {
-  readonly partition: number;
-  /** Null if none was committed. */
-  readonly oldOffset: number | null;
-  readonly newOffset: number;
+/** Names a record as `GroupLane` does. */
+export interface SkipRecordRequest extends GroupTopicRequest {
+  /** Can be missing if there is only one. */
+  readonly partition?: number | undefined;
+  readonly offset: number;
+  readonly redriven?: boolean | undefined;
 }
 
 /** The request and the response of each method. */
@@ -98,13 +56,34 @@ export interface ConsumerGroupMethods {
   };
   ResetGroup: {
     readonly request: ResetGroupRequest;
-    readonly response: { readonly partitions: readonly ResetPartition[] };
+    readonly response: { readonly topic: string; readonly partitions: readonly ResetPartition[] };
   };
   DeleteGroup: { readonly request: { readonly group: string }; readonly response: object };
+  RedriveGroup: {
+    readonly request: GroupTopicRequest;
+    /** `records`: the dead letters that the group will handle again. */
+    readonly response: { readonly topic: string; readonly records: number };
+  };
+  SkipRecord: {
+    readonly request: SkipRecordRequest;
+    readonly response: { readonly deadTopic: string };
+  };
 }
 
 /** The latest time that a `Date` can have. */
 const DATE_MS_MAX = 8.64e15;
+
+const UINT32_MAX = 2 ** 32 - 1;
+
+const KINDS: Readonly<Record<GroupKind, wire.GroupKind>> = {
+  kafka: wire.GroupKind.KAFKA,
+  consumer: wire.GroupKind.CONSUMER,
+};
+const ORDERS: ReadonlyMap<ConsumerOrder, wire.GroupOrder> = new Map([
+  ["key", wire.GroupOrder.KEY],
+  ["partition", wire.GroupOrder.PARTITION],
+  ["none", wire.GroupOrder.NONE],
+]);
 
 type Rows = {
   readonly [Name in keyof ConsumerGroupMethods]: MethodRow<
@@ -129,19 +108,27 @@ export const CONSUMER_GROUP_METHODS: Rows = {
     encodeResponse: ({ groups, more }) =>
       encode(wire.ListGroupsResponseSchema, {
         more,
-        groups: groups.map((group) => ({ ...group, lagRecords: BigInt(group.lagRecords) })),
+        groups: groups.map((group) => ({
+          ...group,
+          kind: KINDS[group.kind],
+          lagRecords: BigInt(group.lagRecords),
+          deadRecords: BigInt(group.deadRecords),
+        })),
       }),
     decodeResponse: (bytes) => {
       const { groups, more } = decode(wire.ListGroupsResponseSchema, bytes);
       return {
         more,
-        groups: groups.map(({ name, state, members, lagRecords, owner, sizeBytes }) => ({
-          name,
-          state,
-          members,
-          lagRecords: safe(lagRecords, "lag_records"),
-          owner,
-          sizeBytes,
+        groups: groups.map((group) => ({
+          name: group.name,
+          kind: kindFromWire(group.kind),
+          state: group.state,
+          members: group.members,
+          lagRecords: safe(group.lagRecords, "lag_records"),
+          owner: group.owner,
+          sizeBytes: group.sizeBytes,
+          waitingLanes: group.waitingLanes,
+          deadRecords: safe(group.deadRecords, "dead_records"),
         })),
       };
     },
@@ -160,34 +147,44 @@ export const CONSUMER_GROUP_METHODS: Rows = {
   ResetGroup: {
     scope: "groups",
     changes: true,
-    encodeRequest: ({ group, topic, partition, to, log }) =>
+    encodeRequest: ({ group, topic = "", partition, to, order, log }) =>
       encode(wire.ResetGroupRequestSchema, {
         group,
         topic,
         log,
-        to: positionToWire(to),
+        ...(to !== undefined && { to: positionToWire(to) }),
+        ...(order !== undefined && { order: orderToWire(order) }),
         ...(partition !== undefined && { partition }),
       }),
     decodeRequest: (bytes) => {
       const request = decode(wire.ResetGroupRequestSchema, bytes);
       const { group, topic, partition, log } = request;
-      return { group, topic, partition, log, to: positionFromWire(request.to) };
+      const order =
+        request.order === wire.GroupOrder.UNSPECIFIED ? undefined : orderFromWire(request.order);
+      const isOnlyOrder = order !== undefined && request.to.case === undefined;
+      const to = isOnlyOrder ? undefined : positionFromWire(request.to);
+      return { group, topic, partition, to, order, log };
     },
-    encodeResponse: ({ partitions }) =>
+    encodeResponse: ({ topic, partitions }) =>
       encode(wire.ResetGroupResponseSchema, {
+        topic,
         partitions: partitions.map(({ partition, oldOffset, newOffset }) => ({
           partition,
           newOffset: BigInt(newOffset),
           ...(oldOffset !== null && { oldOffset: BigInt(oldOffset) }),
         })),
       }),
-    decodeResponse: (bytes) => ({
-      partitions: decode(wire.ResetGroupResponseSchema, bytes).partitions.map((each) => ({
-        partition: each.partition,
-        oldOffset: nullable(each.oldOffset, "old_offset"),
-        newOffset: safe(each.newOffset, "new_offset"),
-      })),
-    }),
+    decodeResponse: (bytes) => {
+      const { topic, partitions } = decode(wire.ResetGroupResponseSchema, bytes);
+      return {
+        topic,
+        partitions: partitions.map((each) => ({
+          partition: each.partition,
+          oldOffset: nullable(each.oldOffset, "old_offset"),
+          newOffset: safe(each.newOffset, "new_offset"),
+        })),
+      };
+    },
   },
   DeleteGroup: {
     scope: "groups",
@@ -200,6 +197,48 @@ export const CONSUMER_GROUP_METHODS: Rows = {
     encodeResponse: () => encode(wire.DeleteGroupResponseSchema, {}),
     decodeResponse: () => ({}),
   },
+  RedriveGroup: {
+    scope: "groups",
+    changes: true,
+    encodeRequest: ({ group, topic = "", log }) =>
+      encode(wire.RedriveGroupRequestSchema, { group, topic, log }),
+    decodeRequest: (bytes) => {
+      const { group, topic, log } = decode(wire.RedriveGroupRequestSchema, bytes);
+      return { group, topic, log };
+    },
+    encodeResponse: ({ topic, records }) =>
+      encode(wire.RedriveGroupResponseSchema, { topic, records: BigInt(records) }),
+    decodeResponse: (bytes) => {
+      const { topic, records } = decode(wire.RedriveGroupResponseSchema, bytes);
+      return { topic, records: safe(records, "records") };
+    },
+  },
+  SkipRecord: {
+    scope: "groups",
+    changes: true,
+    encodeRequest: ({ group, topic = "", partition, offset, redriven = false, log }) =>
+      encode(wire.SkipRecordRequestSchema, {
+        group,
+        topic,
+        offset: BigInt(whole(offset, "offset", Number.MAX_SAFE_INTEGER)),
+        redriven,
+        log,
+        ...(partition !== undefined && { partition: whole(partition, "partition", UINT32_MAX) }),
+      }),
+    decodeRequest: (bytes) => {
+      const request = decode(wire.SkipRecordRequestSchema, bytes);
+      const { group, topic, partition, redriven, log } = request;
+      if (request.offset === undefined) {
+        throw new ProglogError("INVALID_ARGUMENT", '"offset" is missing: give that of the record');
+      }
+      const offset = safe(request.offset, "offset");
+      return { group, topic, partition, offset, redriven, log };
+    },
+    encodeResponse: ({ deadTopic }) => encode(wire.SkipRecordResponseSchema, { deadTopic }),
+    decodeResponse: (bytes) => ({
+      deadTopic: decode(wire.SkipRecordResponseSchema, bytes).deadTopic,
+    }),
+  },
 };
 
 function encodeDetails(details: GroupDetails): Buffer {
@@ -209,7 +248,9 @@ function encodeDetails(details: GroupDetails): Buffer {
     state,
     protocolType,
     omitted,
+    kind: KINDS[details.kind],
     lagRecords: BigInt(details.lagRecords),
+    topics: details.topics.map(topicToWire),
     members: details.members.map(({ id, instanceId, clientId, clientHost }) => ({
       id,
       clientId,
@@ -223,6 +264,7 @@ function encodeDetails(details: GroupDetails): Buffer {
       ...(rest.committed !== null && { committed: BigInt(rest.committed) }),
       ...(rest.lagRecords !== null && { lagRecords: BigInt(rest.lagRecords) }),
       ...(member !== null && { member }),
+      ...(rest.problem !== null && { problem: rest.problem }),
     })),
   });
 }
@@ -232,6 +274,7 @@ function decodeDetails(bytes: Uint8Array): GroupDetails {
   const { name, state, protocolType, omitted } = details;
   return {
     name,
+    kind: kindFromWire(details.kind),
     state,
     protocolType,
     lagRecords: safe(details.lagRecords, "lag_records"),
@@ -241,6 +284,7 @@ function decodeDetails(bytes: Uint8Array): GroupDetails {
       clientId,
       clientHost,
     })),
+    topics: details.topics.map(topicFromWire),
     partitions: details.partitions.map(({ topic, partition, member = null, ...rest }) => ({
       topic,
       partition,
@@ -248,16 +292,89 @@ function decodeDetails(bytes: Uint8Array): GroupDetails {
       end: safe(rest.end, "end"),
       lagRecords: nullable(rest.lagRecords, "lag_records"),
       member,
+      problem: rest.problem ?? null,
     })),
     omitted,
   };
+}
+
+function topicToWire(topic: GroupTopic) {
+  return {
+    topic: topic.topic,
+    order: orderToWire(topic.order),
+    workers: [...topic.workers],
+    lagRecords: BigInt(topic.lagRecords),
+    leasedRecords: BigInt(topic.leasedRecords),
+    waitingLanes: topic.waitingLanes,
+    deadTopic: topic.deadTopic,
+    deadRecords: BigInt(topic.deadRecords),
+    skippedRecords: BigInt(topic.skippedRecords),
+    lanes: topic.lanes.map(({ offset, worker, waitMs, ageMs, ...lane }) => ({
+      ...lane,
+      offset: BigInt(offset),
+      waitMs: BigInt(waitMs),
+      ageMs: BigInt(ageMs),
+      ...(worker !== null && { worker }),
+    })),
+  };
+}
+
+function topicFromWire(topic: wire.GroupTopic): GroupTopic {
+  return {
+    topic: topic.topic,
+    order: orderFromWire(topic.order),
+    workers: topic.workers,
+    lagRecords: safe(topic.lagRecords, "lag_records"),
+    leasedRecords: safe(topic.leasedRecords, "leased_records"),
+    waitingLanes: topic.waitingLanes,
+    deadTopic: topic.deadTopic,
+    deadRecords: safe(topic.deadRecords, "dead_records"),
+    skippedRecords: safe(topic.skippedRecords, "skipped_records"),
+    lanes: topic.lanes.map((lane) => ({
+      partition: lane.partition,
+      offset: safe(lane.offset, "offset"),
+      redriven: lane.redriven,
+      worker: lane.worker ?? null,
+      failures: lane.failures,
+      expiries: lane.expiries,
+      waitMs: safe(lane.waitMs, "wait_ms"),
+      ageMs: safe(lane.ageMs, "age_ms"),
+      error: lane.error,
+    })),
+  };
+}
+
+function kindFromWire(kind: wire.GroupKind): GroupKind {
+  return kind === wire.GroupKind.CONSUMER ? "consumer" : "kafka";
+}
+
+function orderToWire(order: ConsumerOrder): wire.GroupOrder {
+  const known = ORDERS.get(order);
+  if (known === undefined) throw unknownOrder(order);
+  return known;
+}
+
+function orderFromWire(value: wire.GroupOrder): ConsumerOrder {
+  for (const [order, known] of ORDERS) if (known === value) return order;
+  throw unknownOrder(value);
+}
+
+function unknownOrder(order: string | number): ProglogError {
+  const text = `"order" must be key, partition or none, not ${String(order)}`;
+  return new ProglogError("INVALID_ARGUMENT", text);
+}
+
+function whole(value: number, name: string, max: number): number {
+  if (Number.isInteger(value) && value >= 0 && value <= max) return value;
+  const text = `"${name}" must be a whole number from 0 to ${max}, not ${String(value)}`;
+  throw new ProglogError("INVALID_ARGUMENT", text);
 }
 
 function nullable(value: bigint | undefined, name: string): number | null {
   return value === undefined ? null : safe(value, name);
 }
 
-function positionToWire(to: ResetGroupRequest["to"]) {
+function positionToWire(to: GroupPosition | "none") {
   if (to === "none") return { case: "position", value: wire.GroupPosition.NONE } as const;
   if (to === "start") return { case: "position", value: wire.GroupPosition.START } as const;
   if (to === "end") return { case: "position", value: wire.GroupPosition.END } as const;
@@ -270,7 +387,7 @@ function positionToWire(to: ResetGroupRequest["to"]) {
   return { case: "timestampMs", value: BigInt(Math.max(0, number)) } as const;
 }
 
-function positionFromWire(to: wire.ResetGroupRequest["to"]): ResetGroupRequest["to"] {
+function positionFromWire(to: wire.ResetGroupRequest["to"]): GroupPosition | "none" {
   switch (to.case) {
     case "offset":
       return safe(to.value, "offset");

@@ -25,6 +25,8 @@ export {
   type RunningConsumer,
   type WorkerPorts,
 } from "./consumer/ports.ts";
+export type * from "./consumer/group-info.ts";
+export { renamedKeys } from "./consumer/renamed-keys.ts";
 export type * from "./consumer/work.ts";
 export { Deadlines } from "./deadlines.ts";
 export * from "./deque.ts";

@@ -187,7 +187,7 @@ export const workOutageWarningMs = 5_000;
 export const workerWarningsMax = 10;
 export const workerWarningsIntervalMs = 60_000;
 
-/** Pairs of a group and a topic whose lag is a metric. Others have a smaller one. */
+/** Pairs of a group and a topic in each of their gauges. Others have a smaller value. */
 export const groupLagSeriesMax: number = 200;
 
 assert(recordBytesMax + 64 * KiB <= batchBytesMax, "a record of maximum size fits into a batch");

@@ -12,7 +12,13 @@ import {
   ProglogError,
   unknownOptions,
 } from "../base/index.ts";
-import type { ServerInfo, TopicInfo, TopicPartition } from "../base/index.ts";
+import type {
+  GroupDetails,
+  GroupSummary,
+  ServerInfo,
+  TopicInfo,
+  TopicPartition,
+} from "../base/index.ts";
 import { openConsumer } from "./consumer.ts";
 import {
   bodyOf,
@@ -21,6 +27,7 @@ import {
   type OwnEnd,
   type SignalOptions,
 } from "./endpoint.ts";
+import * as groups from "./group-admin.ts";
 import { errorOfBody } from "./http-error.ts";
 import { type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
 import {
@@ -206,6 +213,39 @@ export class HttpLog {
       if (more !== true || last === undefined) return;
       after = last.name;
     }
+  }
+
+  /** All consumer groups that the page may see, in the order of their names. */
+  groups(options: groups.GroupsOptions = {}): AsyncGenerator<GroupSummary, void, undefined> {
+    return groups.listGroups(this.#endpoint, options);
+  }
+
+  /** The members, offsets and lanes of a group. Rejects with `UNKNOWN_GROUP` if there is none. */
+  describeGroup(name: string, options: SignalOptions = {}): Promise<GroupDetails> {
+    return groups.describeGroup(this.#endpoint, name, options);
+  }
+
+  /** Changes the offsets or the order. Rejects with `GROUP_IN_USE` while the group has members or workers. */
+  resetGroup(name: string, options: groups.ResetGroupOptions): Promise<groups.GroupReset> {
+    return groups.resetGroup(this.#endpoint, name, options);
+  }
+
+  /** Deletes a group, or with `topic` its progress in that topic. Rejects like `resetGroup`. */
+  deleteGroup(name: string, options: groups.GroupTopicOptions = {}): Promise<void> {
+    return groups.deleteGroup(this.#endpoint, name, options);
+  }
+
+  /** Lets a group of consumers handle its dead letters again, up to their present end. */
+  redriveGroup(name: string, options: groups.GroupTopicOptions = {}): Promise<groups.GroupRedrive> {
+    return groups.redriveGroup(this.#endpoint, name, options);
+  }
+
+  /** Makes the first record of a lane a dead letter now, so that the records behind it continue. */
+  skipRecord(
+    group: string,
+    options: groups.SkipRecordOptions,
+  ): Promise<{ readonly deadTopic: string }> {
+    return groups.skipRecord(this.#endpoint, group, options);
   }
 
   /**

@@ -38,11 +38,28 @@ export {
   type Delivery,
   type ErrorCode,
   type ErrorDetails,
+  type GroupDetails,
+  type GroupKind,
+  type GroupLane,
+  type GroupMember,
+  type GroupPartition,
+  type GroupPosition,
+  type GroupSummary,
+  type GroupTopic,
   ProglogError,
+  type ResetPartition,
   type RunOptions,
   type TopicInfo,
 } from "../base/index.ts";
 export type { BrowserOptions } from "./endpoint.ts";
+export type {
+  GroupRedrive,
+  GroupReset,
+  GroupsOptions,
+  GroupTopicOptions,
+  ResetGroupOptions,
+  SkipRecordOptions,
+} from "./group-admin.ts";
 export {
   connect,
   HttpLog,

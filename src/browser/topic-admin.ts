@@ -104,7 +104,7 @@ function pathOf(route: string, name: string): string {
   return `${route}?topic=${name}`;
 }
 
-function refuseUnknownOptions(...given: Parameters<typeof unknownOptions>): void {
+export function refuseUnknownOptions(...given: Parameters<typeof unknownOptions>): void {
   const problem = unknownOptions(...given);
   if (problem === undefined) return;
   throw new ProglogError("INVALID_ARGUMENT", problem, { notAppended: true });

@@ -28,11 +28,12 @@ test("the commands about groups, from the list to the deletion", async () => {
   };
   assert.equal(
     await run("list"),
-    "group    state  members  lag  bytes  owner\nreaders  Empty        0    2     55  -\n",
+    "group    state  members  lag  bytes  owner  kind   waiting  dead\n" +
+      "readers  Empty        0    2     55  -      kafka        0     0\n",
   );
   assert.equal(
     await run("list", "read", "--json"),
-    '{"name":"readers","state":"Empty","members":0,"lag_records":2,"owner":"","size_bytes":55}\n',
+    '{"name":"readers","kind":"kafka","state":"Empty","members":0,"lag_records":2,"owner":"","size_bytes":55,"waiting_lanes":0,"dead_records":0}\n',
   );
   assert.match(
     await run("list", "other"),
@@ -47,7 +48,7 @@ test("the commands about groups, from the list to the deletion", async () => {
   };
   const place = { topic: "orders", partition: 0 };
   assert.deepEqual(described.partitions, [
-    { ...place, committed: 1, end: 3, lag_records: 2, member: null },
+    { ...place, committed: 1, end: 3, lag_records: 2, member: null, problem: null },
   ]);
   assert.match(
     await run("reset", "readers", "--topic", "orders", "--to", "end"),
@@ -83,7 +84,15 @@ test("wrong commands about groups say what to change", async () => {
     [[...reset, "--to", "soon"], 2, /Give start, end, an offset, or a time like/],
     [[...reset, "--to", "end", "--partition", "4294967296"], 2, /number of at most 4294967295/],
     [reset, 2, /required option '--to <position>' not specified/],
-    [["reset", "readers", "--to", "end"], 2, /required option '-t, --topic <name>' not specified/],
+    [
+      ["reset", "readers", "--to", "end"],
+      1,
+      /belongs to Kafka's clients, so name its topic with --topic/,
+    ],
+    [[...reset, "--order", "key"], 1, /belongs to Kafka's clients, so it has no order/],
+    [[...reset, "--order", "keys"], 2, /Allowed choices are key, partition, none/],
+    [["redrive", "readers"], 1, /belongs to Kafka's clients, so it has no dead letters/],
+    [["skip", "readers"], 2, /required option '--offset <offset>' not specified/],
   ];
   for (const [args, code, reason] of wrong) {
     const result = await group(server, ...args);

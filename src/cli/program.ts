@@ -42,7 +42,7 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
     load: () => import("./commands/topic.ts"),
   },
   group: {
-    description: "list, show, reset and delete the consumer groups of Kafka clients",
+    description: "show and change consumer groups, their stuck records and dead letters",
     load: () => import("./commands/group.ts"),
   },
   servers: {

@@ -6,6 +6,8 @@ import * as limits from "./limits.ts";
 /** More groups, and longer names, are not compared with an unknown name, because it takes too long. */
 const COMPARED_MAX = 200;
 const COMPARED_CHARS_MAX = 100;
+/** The topics in a message. */
+const NAMED_MAX = 10;
 
 /** `UNKNOWN_GROUP`, with a similar name that the client may see, if there is one. */
 export function unknownGroup(
@@ -58,6 +60,28 @@ export function withoutOffsets(name: string, topic: string): ProglogError {
   });
 }
 
+/** A command that does not fit its group. `problem` continues the name of the group. */
+export function unsuitable(name: string, problem: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", `the consumer group ${quoted(name)} ${problem}`, {
+    details: { group: shortened(name) },
+    notAppended: true,
+  });
+}
+
+export function severalTopics(name: string, topics: readonly string[]): ProglogError {
+  return unsuitable(name, `reads several topics, so name one with --topic: ${listed(topics)}`);
+}
+
+/** `topics`: those of the name that the client may see. */
+export function notReading(name: string, topic: string, topics: readonly string[]): ProglogError {
+  const hint = topics.length === 0 ? "" : `; it reads ${listed(topics)}`;
+  const text = `the consumer group ${quoted(name)} does not read ${quoted(topic)}${hint}`;
+  return new ProglogError("UNKNOWN_GROUP", text, {
+    details: { group: shortened(name), topic: shortened(topic) },
+    notAppended: true,
+  });
+}
+
 export function searchTooLong(topic: string, partition: number): ProglogError {
   const text = `the search by time has reached only partition ${partition} of ${topic}, and no offset was changed: reset one partition at a time`;
   return new ProglogError("DEADLINE_EXCEEDED", text, { notAppended: true });
@@ -98,6 +122,11 @@ export function errorOf(code: number, name: string, hasPort: boolean): ProglogEr
         `the leader has changed or cannot append (Kafka's error ${code}), so the outcome is unknown: look at the group, and repeat the command if it had no effect`,
       );
   }
+}
+
+function listed(topics: readonly string[]): string {
+  const more = topics.length > NAMED_MAX ? ` and ${topics.length - NAMED_MAX} more` : "";
+  return topics.slice(0, NAMED_MAX).join(", ") + more;
 }
 
 function shortened(name: string): string {

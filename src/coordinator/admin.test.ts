@@ -12,6 +12,7 @@ import { startTestServer } from "../testing/index.ts";
 import type { TestServer } from "../testing/index.ts";
 
 const CLIENT_ID = "shop";
+const OF_KAFKA = { kind: "kafka", waitingLanes: 0, deadRecords: 0 };
 
 /** Creates a topic with two partitions, and appends three records to the first and one to the second. */
 async function withOrders(server: TestServer, cluster: ClusterClient): Promise<void> {
@@ -70,7 +71,7 @@ test("describe has the members, and the lag counts the readable records that are
   );
   assert.deepEqual([member?.clientId, member?.instanceId], [CLIENT_ID, null]);
   assert.match(member?.clientHost ?? "", /127\.0\.0\.1/);
-  const owner = { topic: "orders", member: member?.id };
+  const owner = { topic: "orders", member: member?.id, problem: null };
   assert.deepEqual(group.partitions, [
     { ...owner, partition: 0, committed: 1, end: 3, lagRecords: 2 },
     { ...owner, partition: 1, committed: null, end: 1, lagRecords: 1 },
@@ -79,7 +80,15 @@ test("describe has the members, and the lag counts the readable records that are
   const { groups, more } = await cluster.ask("ListGroups", { prefix: "", limit: 0 });
   const sizeBytes = groups[0]?.sizeBytes;
   assert.deepEqual(groups, [
-    { name: "readers", state: "Stable", members: 1, lagRecords: 3, owner: "", sizeBytes },
+    {
+      name: "readers",
+      state: "Stable",
+      members: 1,
+      lagRecords: 3,
+      owner: "",
+      sizeBytes,
+      ...OF_KAFKA,
+    },
   ]);
   assert.equal(more, false);
 
@@ -215,7 +224,15 @@ test("a server without a Kafka port manages the stored groups", async () => {
     assert.deepEqual(reset.partitions, [{ partition: 0, oldOffset: 0, newOffset: 1 }]);
     const { groups } = await cluster.ask("ListGroups", { prefix: "", limit: 0 });
     assert.deepEqual(groups, [
-      { name: "one", state: "Empty", members: 0, lagRecords: 0, owner: "", sizeBytes: 51 },
+      {
+        name: "one",
+        state: "Empty",
+        members: 0,
+        lagRecords: 0,
+        owner: "",
+        sizeBytes: 51,
+        ...OF_KAFKA,
+      },
     ]);
   } finally {
     rmSync(dataDir, { recursive: true });

@@ -11,11 +11,15 @@ import type {
   ListedGroup,
 } from "../groups/index.ts";
 import type { CallAccess, ClusterControl, GroupClaims, Topics } from "../service/index.ts";
+import { ConsumerNames } from "./consumer-names.ts";
+import type { Consumers, GroupOffsets } from "./consumer-names.ts";
 import { GroupLog } from "./group-log.ts";
 import * as limits from "./limits.ts";
 
 export interface CoordinatorOptions {
   readonly topics: Topics;
+  /** Their groups share one set of names with those of Kafka's clients. */
+  readonly consumers: Consumers;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   readonly control: ClusterControl;
@@ -41,11 +45,13 @@ type ReplyTo<Kind> = Extract<GroupReply, { readonly kind: Kind }>;
 
 /**
  * Coordinates the consumer groups while this server leads the cluster: connects `Groups`, which
- * decides, with the topic that stores the groups, and with the clock.
+ * decides, with the topic that stores the groups, and with the clock. The groups of consumers appear
+ * among them, without members, and cannot be changed here.
  */
 export class Coordinator {
   readonly #options: CoordinatorOptions;
   readonly #groups: Groups;
+  readonly #consumers: ConsumerNames;
   readonly #unsubscribe: () => void;
   readonly #replies = new Map<number, (reply: GroupReply) => void>();
   /** Commands of operators that wait for the stored groups. */
@@ -68,6 +74,7 @@ export class Coordinator {
   constructor(options: CoordinatorOptions) {
     this.#options = options;
     this.#groups = new Groups({ initialDelayMs: options.initialDelayMs });
+    this.#consumers = new ConsumerNames(options);
     this.#offsetsUsage = new TableUsage(options.observer, "group_offsets", REMEDY);
     this.#membersUsage = new TableUsage(options.observer, "group_members", REMEDY);
     this.#unsubscribe = options.onLeaderChange(() => this.#follow());
@@ -97,6 +104,7 @@ export class Coordinator {
     { subject, access }: GroupClient,
   ): Promise<ReplyTo<Kind>> {
     const request = { ...unnumbered, request: ++this.#lastRequest } as unknown as GroupRequest;
+    if (this.#isUndecided(groupId)) await this.#consumers.load();
     if (access === undefined) return this.#pass(groupId, request, subject);
     const isConsumer =
       request.kind === "join" && request.protocolType === CONSUMER && access.allowsSomething;
@@ -120,6 +128,11 @@ export class Coordinator {
 
   #pass<Kind>(groupId: string, request: GroupRequest, subject: string): Promise<ReplyTo<Kind>> {
     this.#follow();
+    const isOther = this.table !== undefined && !this.has(groupId);
+    const errorCode = isOther ? this.#consumers.refusal(groupId, subject) : undefined;
+    if (errorCode !== undefined) {
+      return Promise.resolve(refusalOf(request, errorCode) as ReplyTo<Kind>);
+    }
     return new Promise((resolve) => {
       this.#replies.set(request.request, resolve as (reply: GroupReply) => void);
       const canGrow = request.kind === "commit" || request.kind === "join";
@@ -128,11 +141,42 @@ export class Coordinator {
     });
   }
 
+  /** Whether Kafka's clients have the name. Only valid while there is a `table`. */
+  has(groupId: string): boolean {
+    this.#forgetUnused();
+    return this.#groups.has(groupId);
+  }
+
+  /** Whether the answer about a name, or about all, must wait for the stored groups of consumers. */
+  #isUndecided(groupId?: string): boolean {
+    if (this.#consumers.isLoaded || this.table === undefined) return false;
+    return groupId === undefined || !this.has(groupId);
+  }
+
+  /** Waits until `list` has the groups of consumers too, for a limited time. */
+  async prepareList(): Promise<void> {
+    if (this.#isUndecided()) await this.#consumers.load();
+  }
+
+  /** Whether this server can answer about a group now; by default, about all. */
+  knows(groupId?: string): boolean {
+    return this.table !== undefined && !this.#isUndecided(groupId);
+  }
+
+  /** Undefined unless this server `knows` the group. They stay readable if another server leads. */
+  offsetsOf(groupId: string): GroupOffsets | undefined {
+    const { table } = this;
+    if (table === undefined || this.#isUndecided(groupId)) return undefined;
+    if (!this.has(groupId)) return this.#consumers.offsetsOf(groupId);
+    return { at: (place) => table.offset(groupId, place), all: () => table.offsets(groupId) };
+  }
+
   /** Why a client may not read about a group; undefined if it may. Logs a denial. */
   async refusalToRead(
     groupId: string,
     access: CallAccess | undefined,
   ): Promise<ProglogError | undefined> {
+    if (this.#isUndecided(groupId)) await this.#consumers.load();
     await access?.prepareFor({ topics: this.#claimsOf(groupId)?.topics ?? [] });
     return access?.groupRefusal(groupId, this.#claimsOf(groupId));
   }
@@ -158,7 +202,7 @@ export class Coordinator {
   #claimsOf(groupId: string): GroupClaims | undefined {
     this.#forgetUnused();
     const use = this.#groups.useOf(groupId);
-    if (use === undefined) return undefined;
+    if (use === undefined) return this.#consumers.claimsOf(groupId);
     const { owner, isTaken, subscribed, topicIds } = use;
     return { owner, isTaken, topics: [subscribed, ...topicIds.map((ids) => this.#namesOf(ids))] };
   }
@@ -199,12 +243,19 @@ export class Coordinator {
 
   describe(groupId: string): GroupDescription | undefined {
     this.#forgetUnused();
-    return this.#groups.describe(groupId);
+    return this.#groups.describe(groupId) ?? this.#consumers.describe(groupId);
   }
 
-  list(): Iterable<ListedGroup> {
+  *list(): Generator<ListedGroup, void> {
     this.#forgetUnused();
-    return this.#groups.list();
+    yield* this.#groups.list();
+    for (const group of this.#consumers.list()) if (!this.#groups.has(group.groupId)) yield group;
+  }
+
+  /** The names that Kafka's clients have. */
+  *names(): Generator<string, void> {
+    this.#forgetUnused();
+    for (const { groupId } of this.#groups.list()) yield groupId;
   }
 
   /** Entries do this too, but a quiet server has none. */

@@ -1,10 +1,11 @@
 import { assert, ProglogError } from "../base/index.ts";
 import type { GroupControl } from "../service/index.ts";
 import { GroupAccess } from "./admin-access.ts";
+import { notCoordinating } from "./admin-errors.ts";
 import { GroupAdmin } from "./admin.ts";
 import { Coordinator } from "./coordinator.ts";
 import type { CoordinatorOptions } from "./coordinator.ts";
-import { GroupLagMetrics } from "./lag-metrics.ts";
+import { GroupMetrics } from "./metrics.ts";
 import type { DecodeAssignment } from "./progress.ts";
 
 export interface GroupServiceOptions extends CoordinatorOptions {
@@ -17,19 +18,19 @@ export class GroupService {
   readonly admin: GroupControl;
   readonly #options: GroupServiceOptions;
   readonly #access: GroupAccess;
-  readonly #lag: GroupLagMetrics;
+  readonly #metrics: GroupMetrics;
   #coordinator: Coordinator | undefined;
 
   constructor(options: GroupServiceOptions) {
     this.#options = options;
-    const { topics, observer, decodeAssignment } = options;
+    const { topics, consumers, observer, decodeAssignment } = options;
     this.#access = new GroupAccess({
       running: () => this.#coordinator,
       open: () => new Coordinator(options),
     });
-    this.admin = new GroupAdmin(topics, this.#access, decodeAssignment);
+    this.admin = new GroupAdmin({ topics, consumers, decodeAssignment, kafka: this.#access });
     const table = () => this.#coordinator?.table;
-    this.#lag = new GroupLagMetrics({ topics, observer, decodeAssignment, table });
+    this.#metrics = new GroupMetrics({ topics, consumers, observer, decodeAssignment, table });
   }
 
   /** Coordinates from now on whenever this server leads. Call it only if members can reach this server. */
@@ -37,6 +38,18 @@ export class GroupService {
     assert(this.#coordinator === undefined, "the coordinator starts once");
     this.#coordinator = new Coordinator(this.#options);
     return this.#coordinator;
+  }
+
+  /**
+   * Whether Kafka's clients have the name. Consumers reserve it in their table before they ask, so the two
+   * cannot both take it. Rejects with `NOT_LEADER`.
+   */
+  isKafkaGroup(name: string): Promise<boolean> {
+    return this.#access.use(({ coordinator, table }) =>
+      coordinator.table === table
+        ? Promise.resolve(coordinator.has(name))
+        : Promise.reject(notCoordinating()),
+    );
   }
 
   /** See `Coordinator.rewrite`. Resolves with false if this server cannot coordinate now. */
@@ -51,7 +64,7 @@ export class GroupService {
 
   updateMetrics(): Promise<void> {
     this.#coordinator?.updateUsage();
-    return this.#lag.update();
+    return this.#metrics.update();
   }
 
   /** Answers the requests that wait for other members, and coordinates no more. */

@@ -3,15 +3,17 @@
  *
  * `groups` decides about members, rebalances and offsets. This folder drives it, as `replica` drives `raft`: it adds the
  * clock and the permissions, and stores the groups in the internal topic `__proglog_groups`. It also answers the commands
- * of operators about groups, and reports their lag.
+ * of operators about groups, and reports their metrics. For both, the groups of `consumers` are a second source.
  *
  * Invariants:
  *
  * - Only the leader coordinates. A new leader reads the stored groups before it answers.
  * - Each append states its offset, so a former leader cannot overwrite the groups of the next one.
+ * - A name belongs either to Kafka's clients or to consumers. No group gets a new name until both kinds are read.
  * - Session timers run only after `GroupService.start`. Members cannot send heartbeats to a server without a port for them.
  *
  * This folder knows no wire protocol: `kafka` decodes the requests and the assignments.
  */
+export type { GroupOffsets } from "./consumer-names.ts";
 export type { Coordinator, GroupClient } from "./coordinator.ts";
 export { GroupService } from "./group-service.ts";

@@ -147,6 +147,11 @@ export class Groups {
     }
   }
 
+  /** Whether the group is stored, or has a member or a request in progress. */
+  has(groupId: string): boolean {
+    return this.#cores.has(groupId) || this.#listed(groupId) !== undefined;
+  }
+
   /** A group for DescribeGroups; undefined if it does not exist, or this server does not lead. */
   describe(groupId: string): GroupDescription | undefined {
     const core = this.#cores.get(groupId);

@@ -300,6 +300,8 @@ const REQUESTS: { readonly [Name in api.ControlMethodName]: api.ControlMethods[N
     DescribeGroup: { group: "readers" },
     ResetGroup: { group: "readers", topic: "orders", to: "end" },
     DeleteGroup: { group: "readers" },
+    RedriveGroup: { group: "readers" },
+    SkipRecord: { group: "readers", offset: 0 },
   };
 
 /** The size of a PING frame (RFC 9113, section 6.7). */

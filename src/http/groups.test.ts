@@ -9,14 +9,32 @@ import type { ClusterControl } from "../service/index.ts";
 
 const DETAILS: ControlMethods["DescribeGroup"]["response"] = {
   name: ODD_NAME,
+  kind: "kafka",
+  topics: [],
   state: "Stable",
   protocolType: "consumer",
   lagRecords: 2,
   omitted: 0,
   members: [{ id: "m", instanceId: null, clientId: "c", clientHost: "/127.0.0.1" }],
   partitions: [
-    { topic: "orders", partition: 0, committed: 1, end: 3, lagRecords: 2, member: "m" },
-    { topic: "orders", partition: 1, committed: null, end: 1, lagRecords: null, member: null },
+    {
+      topic: "orders",
+      partition: 0,
+      committed: 1,
+      end: 3,
+      lagRecords: 2,
+      member: "m",
+      problem: null,
+    },
+    {
+      topic: "orders",
+      partition: 1,
+      committed: null,
+      end: 1,
+      lagRecords: null,
+      member: null,
+      problem: null,
+    },
   ],
 };
 
@@ -53,14 +71,32 @@ describe("the routes about consumer groups", () => {
     const described = await server.get(`/v1/groups/describe?${query}`);
     assert.deepEqual(described.json, {
       name: ODD_NAME,
+      kind: "kafka",
+      topics: [],
       state: "Stable",
       protocol_type: "consumer",
       lag_records: 2,
       omitted: 0,
       members: [{ id: "m", instance_id: null, client_id: "c", client_host: "/127.0.0.1" }],
       partitions: [
-        { topic: "orders", partition: 0, committed: 1, end: 3, lag_records: 2, member: "m" },
-        { topic: "orders", partition: 1, committed: null, end: 1, lag_records: null, member: null },
+        {
+          topic: "orders",
+          partition: 0,
+          committed: 1,
+          end: 3,
+          lag_records: 2,
+          member: "m",
+          problem: null,
+        },
+        {
+          topic: "orders",
+          partition: 1,
+          committed: null,
+          end: 1,
+          lag_records: null,
+          member: null,
+          problem: null,
+        },
       ],
     });
     const after = new URLSearchParams({ after: ODD_NAME, prefix: "a/", limit: "7" }).toString();
@@ -100,7 +136,7 @@ describe("the routes about consumer groups", () => {
       const { json, status } = await server.call("POST", "/v1/groups/reset", { body });
       const partitions = [{ partition: 1, old_offset: null, new_offset: 5 }];
       assert.deepEqual([status, json], [200, { partitions }]);
-      assert.deepEqual(asked.pop(), ["ResetGroup", { ...request, to: meant }]);
+      assert.deepEqual(asked.pop(), ["ResetGroup", { ...request, to: meant, order: undefined }]);
     }
     const body = JSON.stringify({ group: ODD_NAME });
     const deleted = await server.call("POST", "/v1/groups/delete", { body });
@@ -117,7 +153,11 @@ describe("the routes about consumer groups", () => {
       ["GET", "/v1/groups?group=g", undefined, /unknown query parameter "group"/],
       ["POST", "/v1/groups/reset?group=g", reset, /unknown query parameter "group"/],
       ["POST", "/v1/groups/reset", { ...reset, group: 7 }, /"group" must be a string, not 7/],
-      ["POST", "/v1/groups/reset", { ...reset, topic: undefined }, /"topic" must be a string/],
+      ["POST", "/v1/groups/reset", { ...reset, topic: 1 }, /"topic" must be a string/],
+      ["POST", "/v1/groups/reset", { ...reset, order: "keys" }, /"order" must be key, partition/],
+      ["POST", "/v1/groups/redrive", reset, /unknown field "to"/],
+      ["POST", "/v1/groups/skip", { group: "g" }, /"offset" must be a whole/],
+      ["POST", "/v1/groups/skip", { group: "g", offset: 1, redriven: 1 }, /must be true or false/],
       ["POST", "/v1/groups/reset", { ...reset, to: "soon" }, /"to" must be start, end, an offset/],
       ["POST", "/v1/groups/reset", { ...reset, to: undefined }, /a time such as .*, not absent/],
       ["POST", "/v1/groups/reset", { ...reset, partition: -1 }, /"partition" must be a whole/],

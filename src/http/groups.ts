@@ -1,7 +1,8 @@
-/** The consumer groups of Kafka clients, for operators. Names are parameters, because they can have any character. */
+/** Consumer groups, for operators. Names are parameters, because they can have any character. */
 import {
   asObject,
   asWholeNumber,
+  CONSUMER_ORDERS,
   describe,
   fieldOf,
   invalid,
@@ -9,17 +10,21 @@ import {
   refuseUnknownFields,
 } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
-import { ALL_PARTITIONS, ProglogError } from "../base/index.ts";
+import { ALL_PARTITIONS, ProglogError, renamedKeys } from "../base/index.ts";
+import type { ConsumerOrder } from "../base/index.ts";
 import type { ClusterControl } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
 import { readPosition } from "./position.ts";
+import type { Position } from "./position.ts";
 
 /** The largest number in the fields `partition` and `limit` of gRPC. */
 const UINT32_MAX = 2 ** 32 - 1;
-const OF_RESET: ReadonlySet<string> = new Set(["group", "topic", "partition", "to"]);
+const OF_RESET: ReadonlySet<string> = new Set(["group", "topic", "partition", "to", "order"]);
 const OF_DELETION: ReadonlySet<string> = new Set(["group"]);
+const OF_REDRIVE: ReadonlySet<string> = new Set(["group", "topic"]);
+const OF_SKIP: ReadonlySet<string> = new Set(["group", "topic", "partition", "offset", "redriven"]);
 
 function controlIn({ control }: GatewayContext): ClusterControl {
   if (control !== undefined) return control;
@@ -29,7 +34,7 @@ function controlIn({ control }: GatewayContext): ClusterControl {
 /** `GET /v1/groups?prefix=&after=&limit=`: the groups by name, with their lag. */
 export async function listGroups(context: GatewayContext, exchange: Exchange): Promise<void> {
   const query = readQuery(exchange.search, ["prefix", "after", "limit"]);
-  const { groups, more } = await controlIn(context).ask(
+  const page = await controlIn(context).ask(
     "ListGroups",
     {
       prefix: query.get("prefix") ?? "",
@@ -38,17 +43,7 @@ export async function listGroups(context: GatewayContext, exchange: Exchange): P
     },
     exchange.access,
   );
-  exchange.json(200, {
-    groups: groups.map(({ name, state, members, lagRecords, owner, sizeBytes }) => ({
-      name,
-      state,
-      members,
-      lag_records: lagRecords,
-      owner,
-      size_bytes: sizeBytes,
-    })),
-    more,
-  });
+  exchange.json(200, snakeCased(page));
 }
 
 /** `GET /v1/groups/describe?group=`: members, committed offsets and lag of a group. */
@@ -56,55 +51,30 @@ export async function describeGroup(context: GatewayContext, exchange: Exchange)
   const group = readQuery(exchange.search, ["group"]).get("group");
   if (group === undefined) throw invalid('the query parameter "group" is missing');
   const details = await controlIn(context).ask("DescribeGroup", { group }, exchange.access);
-  const { name, state, protocolType, lagRecords, members, partitions, omitted } = details;
-  exchange.json(200, {
-    name,
-    state,
-    protocol_type: protocolType,
-    lag_records: lagRecords,
-    members: members.map(({ id, instanceId, clientId, clientHost }) => ({
-      id,
-      instance_id: instanceId,
-      client_id: clientId,
-      client_host: clientHost,
-    })),
-    partitions: partitions.map(({ topic, partition, committed, end, member, ...rest }) => ({
-      topic,
-      partition,
-      committed,
-      end,
-      lag_records: rest.lagRecords,
-      member,
-    })),
-    omitted,
-  });
+  exchange.json(200, snakeCased(details));
 }
 
-/** `POST /v1/groups/reset` with `{"group", "topic", "partition", "to"}`: changes committed offsets. */
+/** `POST /v1/groups/reset` with `{"group", "topic", "partition", "to", "order"}`: changes committed offsets. */
 export async function resetGroup(context: GatewayContext, exchange: Exchange): Promise<void> {
   const control = controlIn(context);
   const body = await readFields(context, exchange, OF_RESET);
   const partition = fieldOf(body, "partition");
   const to = fieldOf(body, "to");
+  const order = orderIn(body);
+  const isOnlyOrder = order !== undefined && to === undefined;
   const request = {
     group: textIn(body, "group"),
-    topic: textIn(body, "topic"),
+    topic: topicIn(body),
     partition:
       partition === undefined || partition === ALL_PARTITIONS
         ? undefined
         : asWholeNumber(partition, "partition", UINT32_MAX),
-    to: to === "none" ? ("none" as const) : readPosition(to, "to"),
+    to: isOnlyOrder ? undefined : targetOf(to),
+    order,
   };
   // From now on, only the control knows whether something was changed.
   exchange.proposed = true;
-  const { partitions } = await control.ask("ResetGroup", request, exchange.access);
-  exchange.json(200, {
-    partitions: partitions.map(({ partition: number, oldOffset, newOffset }) => ({
-      partition: number,
-      old_offset: oldOffset,
-      new_offset: newOffset,
-    })),
-  });
+  exchange.json(200, snakeCased(await control.ask("ResetGroup", request, exchange.access)));
 }
 
 /** `POST /v1/groups/delete` with `{"group"}`. */
@@ -115,6 +85,42 @@ export async function deleteGroup(context: GatewayContext, exchange: Exchange): 
   exchange.proposed = true;
   await control.ask("DeleteGroup", { group }, exchange.access);
   exchange.json(200, { deleted: group });
+}
+
+/** `POST /v1/groups/redrive` with `{"group", "topic"}`: the group handles its dead letters again. */
+export async function redriveGroup(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const control = controlIn(context);
+  const body = await readFields(context, exchange, OF_REDRIVE);
+  const request = { group: textIn(body, "group"), topic: topicIn(body) };
+  exchange.proposed = true;
+  exchange.json(200, snakeCased(await control.ask("RedriveGroup", request, exchange.access)));
+}
+
+/** `POST /v1/groups/skip` with `{"group", "topic", "partition", "offset", "redriven"}`: makes a record a dead letter. */
+export async function skipRecord(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const control = controlIn(context);
+  const body = await readFields(context, exchange, OF_SKIP);
+  const partition = fieldOf(body, "partition");
+  const redriven = fieldOf(body, "redriven") ?? false;
+  if (typeof redriven !== "boolean") {
+    throw invalid(`"redriven" must be true or false, not ${describe(redriven)}`);
+  }
+  const request = {
+    group: textIn(body, "group"),
+    topic: topicIn(body),
+    partition:
+      partition === undefined ? undefined : asWholeNumber(partition, "partition", UINT32_MAX),
+    offset: asWholeNumber(fieldOf(body, "offset"), "offset"),
+    redriven,
+  };
+  exchange.proposed = true;
+  exchange.json(200, snakeCased(await control.ask("SkipRecord", request, exchange.access)));
+}
+
+function snakeCased(answer: object): object {
+  return renamedKeys(answer, (key) =>
+    key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
+  );
 }
 
 async function readFields(
@@ -133,4 +139,20 @@ function textIn(body: JsonObject, name: string): string {
   const value = fieldOf(body, name);
   if (typeof value === "string") return value;
   throw invalid(`"${name}" must be a string, not ${describe(value)}`);
+}
+
+/** As over gRPC, a missing name is empty. */
+function topicIn(body: JsonObject): string {
+  return fieldOf(body, "topic") === undefined ? "" : textIn(body, "topic");
+}
+
+function targetOf(to: unknown): Position | "none" {
+  return to === "none" ? to : readPosition(to, "to");
+}
+
+function orderIn(body: JsonObject): ConsumerOrder | undefined {
+  const order = fieldOf(body, "order");
+  const known = CONSUMER_ORDERS.find((each) => each === order);
+  if (order === undefined || known !== undefined) return known;
+  throw invalid(`"order" must be key, partition or none, not ${describe(order)}`);
 }

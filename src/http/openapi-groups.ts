@@ -1,12 +1,33 @@
-/** The part of the OpenAPI document about the consumer groups of Kafka clients. */
+/** The part of the OpenAPI document about consumer groups. */
+import { CONSUMER_ORDERS } from "../api/index.ts";
 import { inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
 import type { Json } from "./openapi-parts.ts";
 
 const nullableOffset = { ...WHOLE, type: ["integer", "null"] } as const;
 const nullableText = { type: ["string", "null"] } as const;
 
+const order = {
+  description: "Which records wait for each other.",
+  enum: CONSUMER_ORDERS,
+} as const;
+const onlyTopic = {
+  type: "string",
+  description: "Can be missing if consumers use the name for only one topic.",
+} as const;
+
+const laneFigures = {
+  waiting_lanes: { description: "Lanes whose first record waits for its next attempt.", ...WHOLE },
+  dead_records: { description: "Dead letters that no redrive has covered.", ...WHOLE },
+} as const;
+
+/** An object that has all of its properties. */
+function complete(properties: Json): Json {
+  return { type: "object", required: Object.keys(properties), properties };
+}
+
 const groupFields = {
   name: { type: "string" },
+  kind: { description: "The clients that use the name.", enum: ["consumer", "kafka"] },
   state: { type: "string", description: "In Kafka's words, such as `Stable` or `Empty`." },
   lag_records: {
     description: "The readable records that are not committed, over all partitions.",
@@ -20,16 +41,13 @@ const groups = {
   properties: {
     groups: {
       type: "array",
-      items: {
-        type: "object",
-        required: ["name", "state", "members", "lag_records", "owner", "size_bytes"],
-        properties: {
-          ...groupFields,
-          members: { description: "Their number.", ...WHOLE },
-          owner: { description: "The subject in whose share it is, if known.", type: "string" },
-          size_bytes: { description: "Its size in that share.", ...WHOLE },
-        },
-      },
+      items: complete({
+        ...groupFields,
+        members: { description: "The number of members, or of workers.", ...WHOLE },
+        owner: { description: "The subject in whose share it is, if known.", type: "string" },
+        size_bytes: { description: "Its size in that share.", ...WHOLE },
+        ...laneFigures,
+      }),
     },
     more: { type: "boolean", description: "There are more groups after the last one." },
   },
@@ -48,7 +66,7 @@ const groupMember = {
 
 const groupPartition = {
   type: "object",
-  required: ["topic", "partition", "committed", "end", "lag_records", "member"],
+  required: ["topic", "partition", "committed", "end", "lag_records", "member", "problem"],
   properties: {
     topic: { type: "string" },
     partition: WHOLE,
@@ -62,20 +80,66 @@ const groupPartition = {
       ...nullableOffset,
     },
     member: { description: "The id of the member that has the partition.", ...nullableText },
+    problem: { description: "Why consumers cannot get its records.", ...nullableText },
   },
 };
 
+const groupLane = complete({
+  partition: WHOLE,
+  offset: { description: "Of the first record of the lane.", ...WHOLE },
+  redriven: {
+    type: "boolean",
+    description: "`partition` and `offset` are those of a dead letter that is handled again.",
+  },
+  worker: { description: "Null if the lane waits.", ...nullableText },
+  failures: { description: "Attempts that have failed.", ...WHOLE },
+  expiries: { description: "Leases that have expired.", ...WHOLE },
+  wait_ms: { description: "The time until the next attempt.", ...WHOLE },
+  age_ms: { description: "The time since the record was first leased.", ...WHOLE },
+  error: { type: "string", description: "The beginning of the last error of a worker." },
+});
+
+const groupTopic = complete({
+  topic: { type: "string" },
+  order,
+  workers: { type: "array", items: { type: "string" } },
+  lag_records: WHOLE,
+  leased_records: WHOLE,
+  ...laneFigures,
+  dead_topic: { type: "string" },
+  skipped_records: {
+    description: "Records that were erased or removed before the group had finished them.",
+    ...WHOLE,
+  },
+  lanes: {
+    description: "Leased and waiting ones, the oldest first.",
+    type: "array",
+    items: groupLane,
+  },
+});
+
 const group = {
   type: "object",
-  required: ["name", "state", "protocol_type", "lag_records", "members", "partitions", "omitted"],
+  required: [
+    "name",
+    "kind",
+    "state",
+    "protocol_type",
+    "lag_records",
+    "members",
+    "topics",
+    "partitions",
+    "omitted",
+  ],
   properties: {
     ...groupFields,
     protocol_type: { type: "string", description: "`consumer` for consumers." },
-    members: { type: "array", items: groupMember },
+    members: { description: "Only for the kind `kafka`.", type: "array", items: groupMember },
+    topics: { description: "Only for the kind `consumer`.", type: "array", items: groupTopic },
     partitions: { type: "array", items: groupPartition },
     omitted: {
       description:
-        "Members and partitions that are missing here, because the answer would be too large.",
+        "The elements of all lists that are missing here, because the answer would be too large.",
       ...WHOLE,
     },
   },
@@ -83,24 +147,26 @@ const group = {
 
 const resetGroupRequest = {
   type: "object",
-  required: ["group", "topic", "to"],
+  required: ["group"],
   properties: {
     group: { type: "string" },
-    topic: { type: "string" },
+    topic: onlyTopic,
     partition: { description: "Default: `all`.", oneOf: [ref("WholeNumber"), { const: "all" }] },
     to: {
       description:
-        "`start`, `end`, an offset, or a time such as 2026-01-31T12:00:00Z. `none` deletes the offsets.",
+        "`start`, `end`, an offset, or a time such as 2026-01-31T12:00:00Z. `none` deletes the offsets. Required without `order`.",
       oneOf: [WHOLE, { type: "string" }],
     },
+    order,
   },
   additionalProperties: false,
 };
 
 const resetGroupResponse = {
   type: "object",
-  required: ["partitions"],
+  required: ["topic", "partitions"],
   properties: {
+    topic: { type: "string" },
     partitions: {
       type: "array",
       items: {
@@ -126,8 +192,33 @@ export const GROUP_SCHEMAS: Json = {
   },
   Group: group,
   Groups: groups,
+  RedriveGroupRequest: {
+    type: "object",
+    required: ["group"],
+    properties: { group: { type: "string" }, topic: onlyTopic },
+    additionalProperties: false,
+  },
+  RedriveGroupResponse: complete({
+    topic: { type: "string" },
+    records: { description: "The dead letters that the group will handle again.", ...WHOLE },
+  }),
   ResetGroupRequest: resetGroupRequest,
   ResetGroupResponse: resetGroupResponse,
+  SkipRecordRequest: {
+    type: "object",
+    required: ["group", "offset"],
+    properties: {
+      group: { type: "string" },
+      topic: onlyTopic,
+      partition: { description: "Can be missing if there is only one.", ...ref("WholeNumber") },
+      offset: ref("WholeNumber"),
+      redriven: { type: "boolean", description: "As in the description of the lane." },
+    },
+    additionalProperties: false,
+  },
+  SkipRecordResponse: complete({
+    dead_topic: { type: "string", description: "The topic that has the dead letter." },
+  }),
 };
 
 const LEADER_ERRORS = { 504: "The leader did not answer in time." };
@@ -138,7 +229,7 @@ const GROUP_CHANGE = {
   errors: {
     ...GROUP_ERRORS,
     404: "There is no such consumer group, topic, partition or offset.",
-    409: "The group has members.",
+    409: "The group has members or workers.",
     413: "The body is too large.",
     429: "There is no room for more committed offsets.",
   },
@@ -147,7 +238,7 @@ const GROUP_CHANGE = {
 
 const listGroups = operation("listGroups", {
   tag: "Consumer groups",
-  summary: "List the consumer groups of Kafka clients, by name",
+  summary: "List the groups of consumers and of Kafka clients, by name",
   parameters: [
     inQuery("prefix", "Only groups whose names begin with this.", { type: "string" }),
     inQuery("after", "Only groups whose names come after this one, to continue a list.", {
@@ -161,7 +252,7 @@ const listGroups = operation("listGroups", {
 
 const describeGroup = operation("describeGroup", {
   tag: "Consumer groups",
-  summary: "Get the members, the committed offsets and the lag of a group",
+  summary: "Get the members, the committed offsets, the lag and the lanes of a group",
   parameters: [
     { ...inQuery("group", "The name of the group.", { type: "string" }), required: true },
   ],
@@ -183,9 +274,31 @@ const deleteGroup = operation("deleteGroup", {
   content: json("DeleteGroupResponse"),
 });
 
+/** Of requests that are possible while workers run. */
+const LANE_CHANGE = {
+  ...GROUP_CHANGE,
+  errors: { ...GROUP_ERRORS, 413: "The body is too large.", 429: "The log has no room." },
+};
+
+const redriveGroup = operation("redriveGroup", {
+  ...LANE_CHANGE,
+  summary: "Let a group of consumers handle its dead letters again",
+  requestBody: { required: true, content: json("RedriveGroupRequest") },
+  content: json("RedriveGroupResponse"),
+});
+
+const skipRecord = operation("skipRecord", {
+  ...LANE_CHANGE,
+  summary: "Make the first record of a lane a dead letter now",
+  requestBody: { required: true, content: json("SkipRecordRequest") },
+  content: json("SkipRecordResponse"),
+});
+
 export const GROUP_PATHS: Json = {
   "/v1/groups": { get: listGroups },
   "/v1/groups/describe": { get: describeGroup },
   "/v1/groups/reset": { post: resetGroup },
   "/v1/groups/delete": { post: deleteGroup },
+  "/v1/groups/redrive": { post: redriveGroup },
+  "/v1/groups/skip": { post: skipRecord },
 };

@@ -3,7 +3,14 @@ import { consumeOne, produceOne } from "./book-routes.ts";
 import { consumeRecords } from "./consume.ts";
 import type { GatewayContext } from "./context.ts";
 import type { Exchange } from "./exchange.ts";
-import { deleteGroup, describeGroup, listGroups, resetGroup } from "./groups.ts";
+import {
+  deleteGroup,
+  describeGroup,
+  listGroups,
+  redriveGroup,
+  resetGroup,
+  skipRecord,
+} from "./groups.ts";
 import {
   getHealth,
   getMetrics,
@@ -35,6 +42,8 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/v1/groups/describe", { GET: describeGroup }],
   ["/v1/groups/reset", { POST: resetGroup }],
   ["/v1/groups/delete", { POST: deleteGroup }],
+  ["/v1/groups/redrive", { POST: redriveGroup }],
+  ["/v1/groups/skip", { POST: skipRecord }],
   ["/v1/work", { POST: work }],
   ["/healthz", { GET: getHealth }],
   ["/readyz", { GET: getReadiness }],

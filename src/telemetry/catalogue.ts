@@ -16,6 +16,8 @@ export interface Definition {
 const CALL = ["service", "method"];
 /** Only the oldest 200 partitions have metrics of their own. */
 const TOPIC = ["topic", "partition"];
+/** In each gauge, only the pairs with the largest values have a series. */
+const GROUP = ["group", "topic"];
 
 /**
  * Every metric of this version, with its help text and labels. `docs/monitoring.md` lists them for operators.
@@ -110,8 +112,23 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge(
     "consumer_group_lag_records",
     "On the leader: readable records that a consumer group has not committed, by topic.",
-    // Only the pairs with the largest lag have one.
-    ["group", "topic"],
+    GROUP,
+  ),
+  gauge("consumer_group_leased_records", "On the leader: records that workers handle.", GROUP),
+  gauge(
+    "consumer_group_waiting_lanes",
+    "On the leader: lanes whose first record waits for its next attempt.",
+    GROUP,
+  ),
+  gauge(
+    "consumer_group_dead_records",
+    "On the leader: dead letters that no redrive has covered.",
+    GROUP,
+  ),
+  gauge(
+    "consumer_group_oldest_age_seconds",
+    "On the leader: the longest time since an unfinished record was first leased.",
+    GROUP,
   ),
   counter("consumer_records_total", "On the leader: records of consumers, by outcome.", [
     "outcome",

@@ -42,7 +42,7 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/log\.v1\.Log\/(GetServers|GetOffsets|ListTopics)$/, "use"],
   [/^\/grpc\.health\./, "nothing"],
   [/^\/cluster\.v1\.Cluster\/(ListGroups|DescribeGroup)$/, "see groups"],
-  [/^\/cluster\.v1\.Cluster\/(ResetGroup|DeleteGroup)$/, "change groups"],
+  [/^\/cluster\.v1\.Cluster\/(ResetGroup|DeleteGroup|RedriveGroup|SkipRecord)$/, "change groups"],
   [/^\/grpc\.reflection\./, "administer"],
   [/^POST \/(v1\/records)?$/, "produce"],
   [/^POST \/v1\/work$/, "consume"],
@@ -132,10 +132,13 @@ async function ask(address: string, name: string, agent: HttpsAgent): Promise<Ou
 describe("permissions", () => {
   const folder = mkdtempSync(join(tmpdir(), "proglog-access-"));
   const started: { agent?: Agent; shown?: ReadonlyMap<string, Shown> } = {};
-  const { ListGroups, DescribeGroup, ResetGroup, DeleteGroup } = CLUSTER_METHODS;
+  const { ListGroups, DescribeGroup, ResetGroup, DeleteGroup, RedriveGroup, SkipRecord } =
+    CLUSTER_METHODS;
   const methods = [
     ...new GrpcServer({ tails: new Tails(new MemoryCommitLog()) }).methods,
-    ...[ListGroups, DescribeGroup, ResetGroup, DeleteGroup].map(({ path }) => path),
+    ...[ListGroups, DescribeGroup, ResetGroup, DeleteGroup, RedriveGroup, SkipRecord].map(
+      ({ path }) => path,
+    ),
   ];
   const routes = [...ROUTES].flatMap(([path, route]) =>
     [...Object.keys(route), ...(route.GET === undefined ? [] : ["HEAD"])].map(

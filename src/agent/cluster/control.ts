@@ -110,6 +110,8 @@ export class AgentControl implements ClusterControl {
     DescribeGroup: (request, access) => this.#groups.describe(request, access),
     ResetGroup: (request, access) => this.#groups.reset(request, access),
     DeleteGroup: (request, access) => this.#groups.delete(request, access),
+    RedriveGroup: (request, access) => this.#groups.redrive(request, access),
+    SkipRecord: (request, access) => this.#groups.skip(request, access),
   };
 
   constructor(deps: AgentControlDeps) {

@@ -1,25 +1,47 @@
 import { Option } from "commander";
 import type { Command } from "commander";
+import { CONSUMER_ORDERS } from "../../api/index.ts";
 import { ALL_PARTITIONS, printable } from "../../base/index.ts";
-import type { ClusterClient, GroupDetails, GroupSummary, Position } from "../../client/index.ts";
-import { partitionsOption, position, POSITIONS, topicOption } from "../client-options.ts";
+import type { ConsumerOrder } from "../../base/index.ts";
+import type { ClusterClient, GroupSummary, Position } from "../../client/index.ts";
+import {
+  partitionsOption,
+  position,
+  POSITIONS,
+  topicOption,
+  UINT32_MAX,
+  wholeNumber,
+} from "../client-options.ts";
 import type { PartitionsChoice } from "../client-options.ts";
 import { addOperatorCommand, clientOf } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
 import { counted } from "../output/counted.ts";
+import { groupText, NONE, shown } from "../output/group-text.ts";
 import { namesInWords } from "../output/names.ts";
 import { table } from "../output/table.ts";
 import type { Context, Run } from "../run.ts";
 
-const GROUP_HEADINGS = ["group", "state", "members", "lag", "bytes", "owner"];
-const MEMBER_HEADINGS = ["member", "client id", "host"];
-const PARTITION_HEADINGS = ["topic", "partition", "committed", "end", "lag", "member"];
+const GROUP_HEADINGS = [
+  "group",
+  "state",
+  "members",
+  "lag",
+  "bytes",
+  "owner",
+  "kind",
+  "waiting",
+  "dead",
+];
 const RESET_HEADINGS = ["topic", "partition", "old offset", "new offset"];
-/** Stands for a value that does not exist. */
-const NONE = "-";
+const ONLY_TOPIC = "topic of the group (default: its only one)";
 
 type GroupOptions = Omit<OperatorOptions, "to" | keyof PartitionsChoice> &
-  PartitionsChoice & { readonly to?: Position };
+  PartitionsChoice & {
+    readonly to?: Position;
+    readonly order?: ConsumerOrder;
+    readonly offset?: number;
+    readonly redriven?: boolean;
+  };
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -48,63 +70,128 @@ export function define(command: Command, run: Run): void {
       },
     );
 
-  add("list", "list the consumer groups with their lag", list).argument(
+  add("list", "list the groups of consumers and of Kafka clients, with their lag", list).argument(
     "[prefix]",
     "only groups whose names begin with this",
   );
   add(
     "describe",
-    "show the members of a group, and its offsets in each partition",
-    async ({ signal, json, out }, cluster, _options, group) => {
+    "show the members, offsets, stuck records and dead letters of a group",
+    async ({ signal, json, out }, cluster, { address }, group) => {
       const details = await cluster.ask("DescribeGroup", { group }, { signal });
       if (json) out.json(details);
-      else out.line(described(details));
+      else out.line(groupText(details, address));
     },
   )
     .argument("<group>", "name of the group")
     .addHelpText(
       "after",
-      "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.",
+      "\nThe lag is the number of readable records from the committed offset to the end of the partition.\nIf a member has not committed yet, all records of its partition count.\nA lane is the records that must keep their order: those of one key, or of one partition.",
     );
-  const reset = add(
-    "reset",
-    "change the committed offsets of a group without members",
-    async ({ signal, json, out }, cluster, { topic = "", partition, to = "start" }, group) => {
-      const request = {
-        group,
-        topic,
-        partition: partition === ALL_PARTITIONS ? undefined : partition,
-        to,
-      };
-      const { partitions } = await cluster.ask("ResetGroup", request, { signal });
-      if (json) {
-        out.json({ group, topic, partitions });
-        return;
-      }
-      const rows = partitions.map(({ partition: number, oldOffset, newOffset }) => [
-        ...[topic, String(number), shown(oldOffset), String(newOffset)],
-      ]);
-      out.line(table([RESET_HEADINGS, ...rows]));
-    },
-  );
-  reset
+  add("reset", "change the committed offsets or the order of a group without members", reset)
     .argument("<group>", "name of the group")
-    .addOption(topicOption("topic whose offsets are changed").makeOptionMandatory())
+    .addOption(
+      topicOption("topic whose offsets are changed (default for consumers: their only one)"),
+    )
     .addOption(partitionsOption("partition of the topic, from 0 (default: all)"))
     .addOption(
-      new Option("--to <position>", `next record to process: ${POSITIONS}`)
-        .argParser(position)
-        .makeOptionMandatory(),
+      new Option("--to <position>", `next record to process: ${POSITIONS}`).argParser(position),
     )
+    .addOption(
+      new Option("--order <order>", "for consumers: which records wait for each other").choices(
+        CONSUMER_ORDERS,
+      ),
+    )
+    .hook("preAction", (self) => {
+      const { to, order } = self.opts<GroupOptions>();
+      if (to !== undefined || order !== undefined) return;
+      self.error("error: required option '--to <position>' not specified");
+    })
     .addHelpText(
       "after",
-      "\nStop the consumers of the group first. The next ones continue at the new offsets.\nA time means the timestamp of the records, as for Kafka's clients.",
+      "\nStop the consumers of the group first. The next ones continue at the new offsets.\nA time means the timestamp of the records, as for Kafka's clients.\nWith --order alone, each partition continues at its lowest unfinished offset.",
     );
   add("delete", "delete a group without members, with its committed offsets", deleteGroup)
     .argument("<group>", "name of the group")
     .addOption(
       topicOption("delete only the offsets of this topic, to which no member may subscribe"),
     );
+  add("redrive", "let a group of consumers handle its dead letters again", redrive)
+    .argument("<group>", "name of the group")
+    .addOption(topicOption(ONLY_TOPIC))
+    .addHelpText(
+      "after",
+      "\nThe workers can keep running. They get each dead letter after the newer records of its key.",
+    );
+  add("skip", "make a stuck record a dead letter now, so that later ones continue", skip)
+    .argument("<group>", "name of the group")
+    .addOption(topicOption(ONLY_TOPIC))
+    .option(
+      "-p, --partition <number>",
+      "partition of the record (default: the only one)",
+      wholeNumber(0, UINT32_MAX),
+    )
+    .requiredOption("--offset <offset>", "offset of the record", wholeNumber(0))
+    .option("--redriven", "the record is a dead letter that is handled again")
+    .addHelpText(
+      "after",
+      "\nThe record must be the first one of its lane. proglog group describe shows these records.",
+    );
+}
+
+async function reset(
+  { signal, json, out }: Context,
+  cluster: ClusterClient,
+  options: GroupOptions,
+  group: string,
+): Promise<void> {
+  const { to, order } = options;
+  const request = { group, topic: options.topic, partition: numberOf(options), to, order };
+  const answer = await cluster.ask("ResetGroup", request, { signal });
+  const { partitions } = answer;
+  const topic = options.topic ?? answer.topic;
+  if (json) {
+    out.json({ group, topic, partitions, order });
+    return;
+  }
+  const rows = partitions.map(({ partition, oldOffset, newOffset }) => [
+    ...[topic, String(partition), shown(oldOffset), String(newOffset)],
+  ]);
+  out.line(table([RESET_HEADINGS, ...rows]));
+  if (order !== undefined) out.line(`\nthe order is now ${order}`);
+}
+
+async function redrive(
+  { signal, json, out }: Context,
+  cluster: ClusterClient,
+  options: GroupOptions,
+  group: string,
+): Promise<void> {
+  const request = { group, topic: options.topic };
+  const { topic, records } = await cluster.ask("RedriveGroup", request, { signal });
+  if (json) out.json({ group, topic, records });
+  else if (records === 0) out.line(`${printable(group)} has no dead letters of ${topic}`);
+  else
+    out.line(
+      `${printable(group)} will handle ${counted(records, "dead letter")} of ${topic} again`,
+    );
+}
+
+async function skip(
+  { signal, json, out }: Context,
+  cluster: ClusterClient,
+  options: GroupOptions,
+  group: string,
+): Promise<void> {
+  const { topic, offset = 0, redriven } = options;
+  const request = { group, topic, partition: numberOf(options), offset, redriven };
+  const { deadTopic } = await cluster.ask("SkipRecord", request, { signal });
+  if (json) out.json({ group, offset, deadTopic });
+  else out.line(`the record at offset ${offset} is now a dead letter in ${deadTopic}`);
+}
+
+function numberOf({ partition }: GroupOptions): number | undefined {
+  return partition === ALL_PARTITIONS ? undefined : partition;
 }
 
 async function deleteGroup(
@@ -160,27 +247,10 @@ async function* groupsOf(
   }
 }
 
-function rowOf({ name, state, members, lagRecords, sizeBytes, owner }: GroupSummary): string[] {
-  return [name, state, String(members), String(lagRecords), String(sizeBytes), owner || NONE];
-}
-
-function described(details: GroupDetails): string {
-  const { name, state, lagRecords, members, partitions, omitted } = details;
-  const lines = [`${printable(name)}: state ${state}, lag ${counted(lagRecords, "record")}`];
-  if (members.length > 0) {
-    const rows = members.map(({ id, clientId, clientHost }) => [id, clientId, clientHost]);
-    lines.push("", table([MEMBER_HEADINGS, ...rows]));
-  }
-  if (partitions.length > 0) {
-    const rows = partitions.map(({ topic, partition, committed, end, lagRecords: lag, member }) => [
-      ...[topic, String(partition), shown(committed), String(end), shown(lag), member ?? NONE],
-    ]);
-    lines.push("", table([PARTITION_HEADINGS, ...rows]));
-  }
-  if (omitted > 0) lines.push("", `${counted(omitted, "further row")} left out`);
-  return lines.join("\n");
-}
-
-function shown(offset: number | null): string {
-  return offset === null ? NONE : String(offset);
+function rowOf(group: GroupSummary): string[] {
+  const { name, kind, state, members, lagRecords, sizeBytes, owner } = group;
+  return [
+    ...[name, state, String(members), String(lagRecords), String(sizeBytes), owner || NONE],
+    ...[kind, String(group.waitingLanes), String(group.deadRecords)],
+  ];
 }

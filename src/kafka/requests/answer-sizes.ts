@@ -88,7 +88,6 @@ export async function offsetFetch(
   request: RequestOf<typeof OFFSET_FETCH>,
   call: KafkaCall,
 ): Promise<number> {
-  const { table } = call.coordinator;
   const groups: readonly AskedGroup[] = request.groups.length > 0 ? request.groups : [request];
   const counted = new Set<string>();
   const count = await sumEach(groups, ({ groupId, topics }) => {
@@ -96,7 +95,8 @@ export async function offsetFetch(
     if (counted.has(groupId)) return 0;
     counted.add(groupId);
     // A new leader may have read the table by the time of the answer.
-    return table === undefined ? limits.topicPartitionsMax : [...table.offsets(groupId)].length;
+    const offsets = call.coordinator.offsetsOf(groupId);
+    return offsets === undefined ? limits.topicPartitionsMax : [...offsets.all()].length;
   });
   const textBytes = Math.min(count * limits.groupOffsetTextBytesMax, limits.groupTableBytesMax);
   return count * ROW_BYTES + textBytes;

@@ -1,8 +1,8 @@
 import { randomUUID } from "node:crypto";
 import { ProglogError } from "../../base/index.ts";
-import type { Coordinator } from "../../coordinator/index.ts";
+import type { Coordinator, GroupOffsets } from "../../coordinator/index.ts";
 import { GROUP_ERROR } from "../../groups/index.ts";
-import type { GroupTable, ListedGroup, NamedPartition } from "../../groups/index.ts";
+import type { ListedGroup, NamedPartition } from "../../groups/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
@@ -310,15 +310,16 @@ export async function offsetFetch(
     () => refusalOf(call),
     () => KAFKA_ERROR.notCoordinator,
   );
-  const { table } = call.coordinator;
-  const isOk = errorCode === KAFKA_ERROR.none && table !== undefined;
-  const codes = await answerEach(asked, (each) =>
-    isOk ? errorAbout(each.groupId, call) : errorCode,
-  );
-  const allowed = asked.map((each, at) =>
-    codes[at] === KAFKA_ERROR.none ? each : { ...each, topics: [] },
-  );
-  const found = isOk ? await fetched(call, table, allowed) : [];
+  const readable = await answerEach(asked, async (each) => {
+    const refusal =
+      errorCode === KAFKA_ERROR.none ? await errorAbout(each.groupId, call) : errorCode;
+    if (refusal !== KAFKA_ERROR.none) return { code: refusal, topics: [], offsets: undefined };
+    const offsets = call.coordinator.offsetsOf(each.groupId);
+    if (offsets === undefined) return { code: KAFKA_ERROR.notCoordinator, topics: [], offsets };
+    return { code: refusal, topics: each.topics, offsets };
+  });
+  const codes = readable.map(({ code }) => code);
+  const found = await fetched(call, readable);
   if (!isSingle) {
     return {
       groups: asked.map((each, at) => ({
@@ -363,31 +364,25 @@ function checkPartitionsCount(groups: readonly AskedGroup[]): void {
   throw new ProglogError("INVALID_ARGUMENT", message);
 }
 
-/**
- * The offsets of each group. `table` stays the same: if another server leads meanwhile, these are still
- * the offsets at the time of the request.
- */
+/** The offsets of each group. A group that cannot be read has none. */
 async function fetched(
   call: KafkaCall,
-  table: GroupTable,
-  groups: readonly AskedGroup[],
+  groups: readonly (Pick<AskedGroup, "topics"> & { readonly offsets: GroupOffsets | undefined })[],
 ): Promise<FetchedTopics[]> {
-  const asked = await answerEach(groups, ({ groupId, topics }) =>
-    (topics === null ? storedTopics(call, table, groupId) : withoutRepeatedPartitions(topics)).map(
-      ({ name, topicId, partitionIndexes: partitions }) => ({ groupId, name, topicId, partitions }),
+  const asked = await answerEach(groups, ({ offsets, topics }) =>
+    (topics === null ? storedTopics(call, offsets) : withoutRepeatedPartitions(topics)).map(
+      ({ name, topicId, partitionIndexes: partitions }) => ({ offsets, name, topicId, partitions }),
     ),
   );
   const all = asked.flat();
   const errorCodes = await topicErrors(call, all);
   const checked = all.map((topic, at) => ({ ...topic, refusal: errorCodes[at] as number }));
   const answers = await answerPartitions(checked, (partitionIndex, topic) => {
-    const { groupId, refusal } = topic;
+    const { offsets, refusal } = topic;
     if (refusal !== KAFKA_ERROR.none) return nothingAt(partitionIndex, refusal);
     const { topicId } = partitionOf(call, topic, partitionIndex);
     const stored =
-      topicId === undefined
-        ? undefined
-        : table.offset(groupId, { topicId, partition: partitionIndex });
+      topicId === undefined ? undefined : offsets?.at({ topicId, partition: partitionIndex });
     if (stored === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
     const { offset: committedOffset, leaderEpoch: committedLeaderEpoch, metadata } = stored;
     const errorCode = KAFKA_ERROR.none;
@@ -422,12 +417,11 @@ function nothingAt(partitionIndex: number, errorCode: number): FetchedTopics[0][
 /** The topics with a committed offset that the client may use. Deleted ones have no name any more. */
 function storedTopics(
   call: KafkaCall,
-  table: GroupTable,
-  groupId: string,
+  offsets: GroupOffsets | undefined,
 ): NonNullable<AskedGroup["topics"]> {
   const access = call.access();
   const byId = new Map<number, number[]>();
-  for (const { topicId, partition } of table.offsets(groupId)) {
+  for (const { topicId, partition } of offsets?.all() ?? []) {
     const partitions = byId.get(topicId);
     if (partitions === undefined) byId.set(topicId, [partition]);
     else partitions.push(partition);
@@ -483,11 +477,13 @@ export async function listGroups(
     (states.size === 0 || states.has(groupState.toLowerCase())) &&
     coordinator.isListedFor(groupId, call.access());
   const { table } = coordinator;
+  await coordinator.prepareList();
+  const isComplete = coordinator.knows();
   const groups = await answerEach(coordinator.list(), (group) =>
     isWanted(group) ? [{ ...group, groupType: CLASSIC }] : [],
   );
   // The list ends early when another server leads.
-  return coordinator.table === table
+  return isComplete && coordinator.knows() && coordinator.table === table
     ? { errorCode, groups: groups.flat() }
     : { errorCode: KAFKA_ERROR.coordinatorNotAvailable, groups: [] };
 }
@@ -513,6 +509,7 @@ async function errorAbout(groupId: string, call: KafkaCall): Promise<number> {
   const refusal = await coordinator.refusalToRead(groupId, call.access());
   // Another server may lead since the last turn, and without the table, all groups seem unknown.
   if (coordinator.table === undefined) return KAFKA_ERROR.notCoordinator;
+  if (!coordinator.knows(groupId)) return KAFKA_ERROR.coordinatorLoading;
   return refusal === undefined ? KAFKA_ERROR.none : KAFKA_ERROR.groupDenied;
 }
 

@@ -95,6 +95,8 @@ const CLUSTER: Readonly<Record<ControlMethodName, Operation>> = {
   DescribeGroup: "describeGroup",
   ResetGroup: "changeGroup",
   DeleteGroup: "changeGroup",
+  RedriveGroup: "changeGroup",
+  SkipRecord: "changeGroup",
 };
 
 /** Services whose methods are all the same operation. */
@@ -123,6 +125,8 @@ const ROUTES: Readonly<Record<string, Operation>> = {
   "GET /v1/groups/describe": "describeGroup",
   "POST /v1/groups/reset": "changeGroup",
   "POST /v1/groups/delete": "changeGroup",
+  "POST /v1/groups/redrive": "changeGroup",
+  "POST /v1/groups/skip": "changeGroup",
   "GET /metrics": "monitor",
   "GET /healthz": "connect",
   "GET /readyz": "connect",

@@ -63,7 +63,7 @@ interface Expected {
 
 /**
  * An hour of two servers: one is healthy; the other fails one call in ten, and its disk fills up. Two of
- * five consumer groups do not catch up, and one table is nearly full.
+ * five consumer groups do not catch up, one has a stuck record, one has dead letters, and one table is nearly full.
  */
 function rulesTest(): unknown {
   const well = 'instance="well",job="proglog"';
@@ -75,15 +75,16 @@ function rulesTest(): unknown {
     alertname,
     exp_alerts: expected,
   });
-  const lagOf = (group: string): string =>
-    `proglog_consumer_group_lag_records{${well},group="${group}",topic="orders"}`;
-  /** `records`: the lowest lag of the last five minutes. */
-  const behind = (group: string, records: number): Expected => ({
+  const gaugeOf = (name: string, group: string): string =>
+    `proglog_consumer_group_${name}{${well},group="${group}",topic="orders"}`;
+  const lagOf = (group: string): string => gaugeOf("lag_records", group);
+  const about = (group: string, text: string): Expected => ({
     exp_labels: { severity: "warning", job: "proglog", group, topic: "orders" },
-    exp_annotations: {
-      summary: `The consumer group ${group} is ${records} records behind in orders and does not catch up`,
-    },
+    exp_annotations: { summary: `The consumer group ${group} ${text}` },
   });
+  /** `records`: the lowest lag of the last five minutes. */
+  const behind = (group: string, records: number): Expected =>
+    about(group, `is ${records} records behind in orders and does not catch up`);
   const severity = (word: string, job = "proglog"): Record<string, string> => ({
     severity: word,
     instance: "ill",
@@ -112,6 +113,10 @@ function rulesTest(): unknown {
           series(lagOf("idle"), steady(0)),
           series(lagOf("working"), Array.from({ length: 61 }, (_, at) => 5 + (at % 3)).join(" ")),
           series(lagOf("faster"), "6000-10x60"),
+          series(gaugeOf("oldest_age_seconds", "stopped"), "0+60x60"),
+          series(gaugeOf("oldest_age_seconds", "working"), steady(510)),
+          series(gaugeOf("dead_records", "slow"), steady(3)),
+          series(gaugeOf("dead_records", "working"), "3x20 0x40"),
           series(`proglog_table_used_ratio{${well},table="partitions"}`, steady(0.85)),
           series(`proglog_table_used_ratio{${ill},table="partitions"}`, steady(0.8)),
           series(`proglog_table_used_ratio{${well},table="group_offsets"}`, steady(0.79)),
@@ -120,6 +125,10 @@ function rulesTest(): unknown {
           alert("ProglogDown", []),
           alert("ProglogNoLeader", []),
           alert("ProglogConsumerGroupBehind", [behind("stopped", 7), behind("slow", 250)]),
+          alert("ProglogConsumerStuck", [
+            about("stopped", "has not finished a record of orders for 30m 0s"),
+          ]),
+          alert("ProglogConsumerDeadLetters", [about("slow", "has 3 dead letters of orders")]),
           alert("ProglogTableNearlyFull", [
             {
               exp_labels: { severity: "warning", job: "proglog", table: "partitions" },

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file cluster/v1/cluster.proto.
  */
 export const file_cluster_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhIKCnJlcGxpY2FfaWQYAiABKAQSJAoEcm9sZRgDIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYBCABKAgSEAoIcnBjX2FkZHIYBSABKAkSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAkivgIKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIMCgR0ZXJtGAUgASgEEhQKDGNvbW1pdF9pbmRleBgGIAEoBBISCgpsYXN0X2luZGV4GAcgASgEEg4KBmxvd2VzdBgIIAEoBBIMCgRuZXh0GAkgASgEEigKCXJldGVudGlvbhgKIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uEg8KB2RhbWFnZWQYCyABKAgSIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyEiQKB3N0b3JhZ2UYDSABKAsyEy5jbHVzdGVyLnYxLlN0b3JhZ2UiYAoHU3RvcmFnZRIOCgZ0b3BpY3MYASABKA0SEgoKcGFydGl0aW9ucxgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEh0KFXJldGVudGlvbl90b3RhbF9ieXRlcxgEIAEoBCI0ChlUcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0EgoKAnRvGAEgASgJEgsKA2xvZxgKIAEoCSIsChpUcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRIOCgZsZWFkZXIYASABKAkiLQoQQWRkTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSI3ChFBZGRNZW1iZXJSZXNwb25zZRIiCgZtZW1iZXIYASABKAsyEi5jbHVzdGVyLnYxLk1lbWJlciI/ChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgSCwoDbG9nGAogASgJIhYKFFJlbW92ZU1lbWJlclJlc3BvbnNlIrQBChJDcmVhdGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEj4KCHNldHRpbmdzGAMgAygLMiwuY2x1c3Rlci52MS5DcmVhdGVUb3BpY1JlcXVlc3QuU2V0dGluZ3NFbnRyeRILCgNsb2cYCiABKAkaLwoNU2V0dGluZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIhUKE0NyZWF0ZVRvcGljUmVzcG9uc2UirgEKD1NldFRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SOwoIc2V0dGluZ3MYAyADKAsyKS5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdC5TZXR0aW5nc0VudHJ5EgsKA2xvZxgKIAEoCRovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiEgoQU2V0VG9waWNSZXNwb25zZSJEChJEZWxldGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRITCgt0b3BpY19lcG9jaBgCIAEoBBILCgNsb2cYCiABKAkiFQoTRGVsZXRlVG9waWNSZXNwb25zZSKAAQoTU2V0UmV0ZW50aW9uUmVxdWVzdBIcCg9yZXRlbnRpb25fYnl0ZXMYASABKARIAIgBARIZCgxyZXRlbnRpb25fbXMYAiABKARIAYgBARILCgNsb2cYCiABKAlCEgoQX3JldGVudGlvbl9ieXRlc0IPCg1fcmV0ZW50aW9uX21zIkAKFFNldFJldGVudGlvblJlc3BvbnNlEigKCXJldGVudGlvbhgBIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uIkUKE0RlbGV0ZUJlZm9yZVJlcXVlc3QSDgoGb2Zmc2V0GAEgASgEEgsKA2xvZxgKIAEoCRIRCglwYXJ0aXRpb24YFCABKA0iJgoURGVsZXRlQmVmb3JlUmVzcG9uc2USDgoGbG93ZXN0GAEgASgEIk8KE0VyYXNlUmVjb3Jkc1JlcXVlc3QSDAoEZnJvbRgBIAEoBBIKCgJ0bxgCIAEoBBILCgNsb2cYCiABKAkSEQoJcGFydGl0aW9uGBQgASgNIhYKFEVyYXNlUmVjb3Jkc1Jlc3BvbnNlIl0KEUxpc3RHcm91cHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRISCgVhZnRlchgCIAEoCUgAiAEBEg0KBWxpbWl0GAMgASgNEgsKA2xvZxgKIAEoCUIICgZfYWZ0ZXIiTAoSTGlzdEdyb3Vwc1Jlc3BvbnNlEigKBmdyb3VwcxgBIAMoCzIYLmNsdXN0ZXIudjEuR3JvdXBTdW1tYXJ5EgwKBG1vcmUYAiABKAgidAoMR3JvdXBTdW1tYXJ5EgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHbWVtYmVycxgDIAEoDRITCgtsYWdfcmVjb3JkcxgEIAEoBBINCgVvd25lchgFIAEoCRISCgpzaXplX2J5dGVzGAYgASgNIjIKFERlc2NyaWJlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEgsKA2xvZxgKIAEoCSLLAQoVRGVzY3JpYmVHcm91cFJlc3BvbnNlEgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSFQoNcHJvdG9jb2xfdHlwZRgDIAEoCRITCgtsYWdfcmVjb3JkcxgEIAEoBBIoCgdtZW1iZXJzGAUgAygLMhcuY2x1c3Rlci52MS5Hcm91cE1lbWJlchIuCgpwYXJ0aXRpb25zGAYgAygLMhouY2x1c3Rlci52MS5Hcm91cFBhcnRpdGlvbhIPCgdvbWl0dGVkGAcgASgNImsKC0dyb3VwTWVtYmVyEgoKAmlkGAEgASgJEhgKC2luc3RhbmNlX2lkGAIgASgJSACIAQESEQoJY2xpZW50X2lkGAMgASgJEhMKC2NsaWVudF9ob3N0GAQgASgJQg4KDF9pbnN0YW5jZV9pZCKvAQoOR3JvdXBQYXJ0aXRpb24SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEhYKCWNvbW1pdHRlZBgDIAEoBEgAiAEBEgsKA2VuZBgEIAEoBBIYCgtsYWdfcmVjb3JkcxgFIAEoBEgBiAEBEhMKBm1lbWJlchgGIAEoCUgCiAEBQgwKCl9jb21taXR0ZWRCDgoMX2xhZ19yZWNvcmRzQgkKB19tZW1iZXIiwwEKEVJlc2V0R3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoDUgBiAEBEi0KCHBvc2l0aW9uGAQgASgOMhkuY2x1c3Rlci52MS5Hcm91cFBvc2l0aW9uSAASEAoGb2Zmc2V0GAUgASgESAASFgoMdGltZXN0YW1wX21zGAYgASgESAASCwoDbG9nGAogASgJQgQKAnRvQgwKCl9wYXJ0aXRpb24iRAoSUmVzZXRHcm91cFJlc3BvbnNlEi4KCnBhcnRpdGlvbnMYASADKAsyGi5jbHVzdGVyLnYxLlJlc2V0UGFydGl0aW9uIl8KDlJlc2V0UGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIXCgpvbGRfb2Zmc2V0GAIgASgESACIAQESEgoKbmV3X29mZnNldBgDIAEoBEINCgtfb2xkX29mZnNldCIwChJEZWxldGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSCwoDbG9nGAogASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UqWQoKTWVtYmVyUm9sZRIbChdNRU1CRVJfUk9MRV9VTlNQRUNJRklFRBAAEhUKEU1FTUJFUl9ST0xFX1ZPVEVSEAESFwoTTUVNQkVSX1JPTEVfTEVBUk5FUhACKnoKDUdyb3VwUG9zaXRpb24SHgoaR1JPVVBfUE9TSVRJT05fVU5TUEVDSUZJRUQQABIYChRHUk9VUF9QT1NJVElPTl9TVEFSVBABEhYKEkdST1VQX1BPU0lUSU9OX0VORBACEhcKE0dST1VQX1BPU0lUSU9OX05PTkUQAzKRCQoHQ2x1c3RlchJKCglHZXRTdGF0dXMSHC5jbHVzdGVyLnYxLkdldFN0YXR1c1JlcXVlc3QaHS5jbHVzdGVyLnYxLkdldFN0YXR1c1Jlc3BvbnNlIgASZQoSVHJhbnNmZXJMZWFkZXJzaGlwEiUuY2x1c3Rlci52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0GiYuY2x1c3Rlci52MS5UcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZSIAEkoKCUFkZE1lbWJlchIcLmNsdXN0ZXIudjEuQWRkTWVtYmVyUmVxdWVzdBodLmNsdXN0ZXIudjEuQWRkTWVtYmVyUmVzcG9uc2UiABJTCgxSZW1vdmVNZW1iZXISHy5jbHVzdGVyLnYxLlJlbW92ZU1lbWJlclJlcXVlc3QaIC5jbHVzdGVyLnYxLlJlbW92ZU1lbWJlclJlc3BvbnNlIgASUAoLQ3JlYXRlVG9waWMSHi5jbHVzdGVyLnYxLkNyZWF0ZVRvcGljUmVxdWVzdBofLmNsdXN0ZXIudjEuQ3JlYXRlVG9waWNSZXNwb25zZSIAEkcKCFNldFRvcGljEhsuY2x1c3Rlci52MS5TZXRUb3BpY1JlcXVlc3QaHC5jbHVzdGVyLnYxLlNldFRvcGljUmVzcG9uc2UiABJQCgtEZWxldGVUb3BpYxIeLmNsdXN0ZXIudjEuRGVsZXRlVG9waWNSZXF1ZXN0Gh8uY2x1c3Rlci52MS5EZWxldGVUb3BpY1Jlc3BvbnNlIgASUwoMU2V0UmV0ZW50aW9uEh8uY2x1c3Rlci52MS5TZXRSZXRlbnRpb25SZXF1ZXN0GiAuY2x1c3Rlci52MS5TZXRSZXRlbnRpb25SZXNwb25zZSIAElMKDERlbGV0ZUJlZm9yZRIfLmNsdXN0ZXIudjEuRGVsZXRlQmVmb3JlUmVxdWVzdBogLmNsdXN0ZXIudjEuRGVsZXRlQmVmb3JlUmVzcG9uc2UiABJTCgxFcmFzZVJlY29yZHMSHy5jbHVzdGVyLnYxLkVyYXNlUmVjb3Jkc1JlcXVlc3QaIC5jbHVzdGVyLnYxLkVyYXNlUmVjb3Jkc1Jlc3BvbnNlIgASTQoKTGlzdEdyb3VwcxIdLmNsdXN0ZXIudjEuTGlzdEdyb3Vwc1JlcXVlc3QaHi5jbHVzdGVyLnYxLkxpc3RHcm91cHNSZXNwb25zZSIAElYKDURlc2NyaWJlR3JvdXASIC5jbHVzdGVyLnYxLkRlc2NyaWJlR3JvdXBSZXF1ZXN0GiEuY2x1c3Rlci52MS5EZXNjcmliZUdyb3VwUmVzcG9uc2UiABJNCgpSZXNldEdyb3VwEh0uY2x1c3Rlci52MS5SZXNldEdyb3VwUmVxdWVzdBoeLmNsdXN0ZXIudjEuUmVzZXRHcm91cFJlc3BvbnNlIgASUAoLRGVsZXRlR3JvdXASHi5jbHVzdGVyLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBofLmNsdXN0ZXIudjEuRGVsZXRlR3JvdXBSZXNwb25zZSIAYgZwcm90bzM");
+  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhIKCnJlcGxpY2FfaWQYAiABKAQSJAoEcm9sZRgDIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYBCABKAgSEAoIcnBjX2FkZHIYBSABKAkSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAkivgIKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIMCgR0ZXJtGAUgASgEEhQKDGNvbW1pdF9pbmRleBgGIAEoBBISCgpsYXN0X2luZGV4GAcgASgEEg4KBmxvd2VzdBgIIAEoBBIMCgRuZXh0GAkgASgEEigKCXJldGVudGlvbhgKIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uEg8KB2RhbWFnZWQYCyABKAgSIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyEiQKB3N0b3JhZ2UYDSABKAsyEy5jbHVzdGVyLnYxLlN0b3JhZ2UiYAoHU3RvcmFnZRIOCgZ0b3BpY3MYASABKA0SEgoKcGFydGl0aW9ucxgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEh0KFXJldGVudGlvbl90b3RhbF9ieXRlcxgEIAEoBCI0ChlUcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0EgoKAnRvGAEgASgJEgsKA2xvZxgKIAEoCSIsChpUcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRIOCgZsZWFkZXIYASABKAkiLQoQQWRkTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSI3ChFBZGRNZW1iZXJSZXNwb25zZRIiCgZtZW1iZXIYASABKAsyEi5jbHVzdGVyLnYxLk1lbWJlciI/ChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgSCwoDbG9nGAogASgJIhYKFFJlbW92ZU1lbWJlclJlc3BvbnNlIrQBChJDcmVhdGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEj4KCHNldHRpbmdzGAMgAygLMiwuY2x1c3Rlci52MS5DcmVhdGVUb3BpY1JlcXVlc3QuU2V0dGluZ3NFbnRyeRILCgNsb2cYCiABKAkaLwoNU2V0dGluZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIhUKE0NyZWF0ZVRvcGljUmVzcG9uc2UirgEKD1NldFRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SOwoIc2V0dGluZ3MYAyADKAsyKS5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdC5TZXR0aW5nc0VudHJ5EgsKA2xvZxgKIAEoCRovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiEgoQU2V0VG9waWNSZXNwb25zZSJEChJEZWxldGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRITCgt0b3BpY19lcG9jaBgCIAEoBBILCgNsb2cYCiABKAkiFQoTRGVsZXRlVG9waWNSZXNwb25zZSKAAQoTU2V0UmV0ZW50aW9uUmVxdWVzdBIcCg9yZXRlbnRpb25fYnl0ZXMYASABKARIAIgBARIZCgxyZXRlbnRpb25fbXMYAiABKARIAYgBARILCgNsb2cYCiABKAlCEgoQX3JldGVudGlvbl9ieXRlc0IPCg1fcmV0ZW50aW9uX21zIkAKFFNldFJldGVudGlvblJlc3BvbnNlEigKCXJldGVudGlvbhgBIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uIkUKE0RlbGV0ZUJlZm9yZVJlcXVlc3QSDgoGb2Zmc2V0GAEgASgEEgsKA2xvZxgKIAEoCRIRCglwYXJ0aXRpb24YFCABKA0iJgoURGVsZXRlQmVmb3JlUmVzcG9uc2USDgoGbG93ZXN0GAEgASgEIk8KE0VyYXNlUmVjb3Jkc1JlcXVlc3QSDAoEZnJvbRgBIAEoBBIKCgJ0bxgCIAEoBBILCgNsb2cYCiABKAkSEQoJcGFydGl0aW9uGBQgASgNIhYKFEVyYXNlUmVjb3Jkc1Jlc3BvbnNlIl0KEUxpc3RHcm91cHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRISCgVhZnRlchgCIAEoCUgAiAEBEg0KBWxpbWl0GAMgASgNEgsKA2xvZxgKIAEoCUIICgZfYWZ0ZXIiTAoSTGlzdEdyb3Vwc1Jlc3BvbnNlEigKBmdyb3VwcxgBIAMoCzIYLmNsdXN0ZXIudjEuR3JvdXBTdW1tYXJ5EgwKBG1vcmUYAiABKAgixgEKDEdyb3VwU3VtbWFyeRIMCgRuYW1lGAEgASgJEg0KBXN0YXRlGAIgASgJEg8KB21lbWJlcnMYAyABKA0SEwoLbGFnX3JlY29yZHMYBCABKAQSDQoFb3duZXIYBSABKAkSEgoKc2l6ZV9ieXRlcxgGIAEoDRIjCgRraW5kGAcgASgOMhUuY2x1c3Rlci52MS5Hcm91cEtpbmQSFQoNd2FpdGluZ19sYW5lcxgIIAEoDRIUCgxkZWFkX3JlY29yZHMYCSABKAQiMgoURGVzY3JpYmVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSCwoDbG9nGAogASgJIpgCChVEZXNjcmliZUdyb3VwUmVzcG9uc2USDAoEbmFtZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRIVCg1wcm90b2NvbF90eXBlGAMgASgJEhMKC2xhZ19yZWNvcmRzGAQgASgEEigKB21lbWJlcnMYBSADKAsyFy5jbHVzdGVyLnYxLkdyb3VwTWVtYmVyEi4KCnBhcnRpdGlvbnMYBiADKAsyGi5jbHVzdGVyLnYxLkdyb3VwUGFydGl0aW9uEg8KB29taXR0ZWQYByABKA0SIwoEa2luZBgIIAEoDjIVLmNsdXN0ZXIudjEuR3JvdXBLaW5kEiYKBnRvcGljcxgJIAMoCzIWLmNsdXN0ZXIudjEuR3JvdXBUb3BpYyKAAgoKR3JvdXBUb3BpYxINCgV0b3BpYxgBIAEoCRIlCgVvcmRlchgCIAEoDjIWLmNsdXN0ZXIudjEuR3JvdXBPcmRlchIPCgd3b3JrZXJzGAMgAygJEhMKC2xhZ19yZWNvcmRzGAQgASgEEhYKDmxlYXNlZF9yZWNvcmRzGAUgASgEEhUKDXdhaXRpbmdfbGFuZXMYBiABKA0SEgoKZGVhZF90b3BpYxgHIAEoCRIUCgxkZWFkX3JlY29yZHMYCCABKAQSFwoPc2tpcHBlZF9yZWNvcmRzGAkgASgEEiQKBWxhbmVzGAogAygLMhUuY2x1c3Rlci52MS5Hcm91cExhbmUitAEKCUdyb3VwTGFuZRIRCglwYXJ0aXRpb24YASABKA0SDgoGb2Zmc2V0GAIgASgEEhAKCHJlZHJpdmVuGAMgASgIEhMKBndvcmtlchgEIAEoCUgAiAEBEhAKCGZhaWx1cmVzGAUgASgNEhAKCGV4cGlyaWVzGAYgASgNEg8KB3dhaXRfbXMYByABKAQSDgoGYWdlX21zGAggASgEEg0KBWVycm9yGAkgASgJQgkKB193b3JrZXIiawoLR3JvdXBNZW1iZXISCgoCaWQYASABKAkSGAoLaW5zdGFuY2VfaWQYAiABKAlIAIgBARIRCgljbGllbnRfaWQYAyABKAkSEwoLY2xpZW50X2hvc3QYBCABKAlCDgoMX2luc3RhbmNlX2lkItEBCg5Hcm91cFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SFgoJY29tbWl0dGVkGAMgASgESACIAQESCwoDZW5kGAQgASgEEhgKC2xhZ19yZWNvcmRzGAUgASgESAGIAQESEwoGbWVtYmVyGAYgASgJSAKIAQESFAoHcHJvYmxlbRgHIAEoCUgDiAEBQgwKCl9jb21taXR0ZWRCDgoMX2xhZ19yZWNvcmRzQgkKB19tZW1iZXJCCgoIX3Byb2JsZW0i6gEKEVJlc2V0R3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoDUgBiAEBEi0KCHBvc2l0aW9uGAQgASgOMhkuY2x1c3Rlci52MS5Hcm91cFBvc2l0aW9uSAASEAoGb2Zmc2V0GAUgASgESAASFgoMdGltZXN0YW1wX21zGAYgASgESAASJQoFb3JkZXIYByABKA4yFi5jbHVzdGVyLnYxLkdyb3VwT3JkZXISCwoDbG9nGAogASgJQgQKAnRvQgwKCl9wYXJ0aXRpb24iUwoSUmVzZXRHcm91cFJlc3BvbnNlEi4KCnBhcnRpdGlvbnMYASADKAsyGi5jbHVzdGVyLnYxLlJlc2V0UGFydGl0aW9uEg0KBXRvcGljGAIgASgJIl8KDlJlc2V0UGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIXCgpvbGRfb2Zmc2V0GAIgASgESACIAQESEgoKbmV3X29mZnNldBgDIAEoBEINCgtfb2xkX29mZnNldCIwChJEZWxldGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSCwoDbG9nGAogASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UiQAoTUmVkcml2ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRILCgNsb2cYCiABKAkiNgoUUmVkcml2ZUdyb3VwUmVzcG9uc2USDQoFdG9waWMYASABKAkSDwoHcmVjb3JkcxgCIAEoBCKWAQoRU2tpcFJlY29yZFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgNSACIAQESEwoGb2Zmc2V0GAQgASgESAGIAQESEAoIcmVkcml2ZW4YBSABKAgSCwoDbG9nGAogASgJQgwKCl9wYXJ0aXRpb25CCQoHX29mZnNldCIoChJTa2lwUmVjb3JkUmVzcG9uc2USEgoKZGVhZF90b3BpYxgBIAEoCSpZCgpNZW1iZXJSb2xlEhsKF01FTUJFUl9ST0xFX1VOU1BFQ0lGSUVEEAASFQoRTUVNQkVSX1JPTEVfVk9URVIQARIXChNNRU1CRVJfUk9MRV9MRUFSTkVSEAIqVgoJR3JvdXBLaW5kEhoKFkdST1VQX0tJTkRfVU5TUEVDSUZJRUQQABIUChBHUk9VUF9LSU5EX0tBRktBEAESFwoTR1JPVVBfS0lORF9DT05TVU1FUhACKm8KCkdyb3VwT3JkZXISGwoXR1JPVVBfT1JERVJfVU5TUEVDSUZJRUQQABITCg9HUk9VUF9PUkRFUl9LRVkQARIZChVHUk9VUF9PUkRFUl9QQVJUSVRJT04QAhIUChBHUk9VUF9PUkRFUl9OT05FEAMqegoNR3JvdXBQb3NpdGlvbhIeChpHUk9VUF9QT1NJVElPTl9VTlNQRUNJRklFRBAAEhgKFEdST1VQX1BPU0lUSU9OX1NUQVJUEAESFgoSR1JPVVBfUE9TSVRJT05fRU5EEAISFwoTR1JPVVBfUE9TSVRJT05fTk9ORRADMrUKCgdDbHVzdGVyEkoKCUdldFN0YXR1cxIcLmNsdXN0ZXIudjEuR2V0U3RhdHVzUmVxdWVzdBodLmNsdXN0ZXIudjEuR2V0U3RhdHVzUmVzcG9uc2UiABJlChJUcmFuc2ZlckxlYWRlcnNoaXASJS5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJi5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlIgASSgoJQWRkTWVtYmVyEhwuY2x1c3Rlci52MS5BZGRNZW1iZXJSZXF1ZXN0Gh0uY2x1c3Rlci52MS5BZGRNZW1iZXJSZXNwb25zZSIAElMKDFJlbW92ZU1lbWJlchIfLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBogLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVzcG9uc2UiABJQCgtDcmVhdGVUb3BpYxIeLmNsdXN0ZXIudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8uY2x1c3Rlci52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlIgASRwoIU2V0VG9waWMSGy5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdBocLmNsdXN0ZXIudjEuU2V0VG9waWNSZXNwb25zZSIAElAKC0RlbGV0ZVRvcGljEh4uY2x1c3Rlci52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5jbHVzdGVyLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2UiABJTCgxTZXRSZXRlbnRpb24SHy5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlcXVlc3QaIC5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlc3BvbnNlIgASUwoMRGVsZXRlQmVmb3JlEh8uY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXF1ZXN0GiAuY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXNwb25zZSIAElMKDEVyYXNlUmVjb3JkcxIfLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVxdWVzdBogLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVzcG9uc2UiABJNCgpMaXN0R3JvdXBzEh0uY2x1c3Rlci52MS5MaXN0R3JvdXBzUmVxdWVzdBoeLmNsdXN0ZXIudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgASVgoNRGVzY3JpYmVHcm91cBIgLmNsdXN0ZXIudjEuRGVzY3JpYmVHcm91cFJlcXVlc3QaIS5jbHVzdGVyLnYxLkRlc2NyaWJlR3JvdXBSZXNwb25zZSIAEk0KClJlc2V0R3JvdXASHS5jbHVzdGVyLnYxLlJlc2V0R3JvdXBSZXF1ZXN0Gh4uY2x1c3Rlci52MS5SZXNldEdyb3VwUmVzcG9uc2UiABJQCgtEZWxldGVHcm91cBIeLmNsdXN0ZXIudjEuRGVsZXRlR3JvdXBSZXF1ZXN0Gh8uY2x1c3Rlci52MS5EZWxldGVHcm91cFJlc3BvbnNlIgASUwoMUmVkcml2ZUdyb3VwEh8uY2x1c3Rlci52MS5SZWRyaXZlR3JvdXBSZXF1ZXN0GiAuY2x1c3Rlci52MS5SZWRyaXZlR3JvdXBSZXNwb25zZSIAEk0KClNraXBSZWNvcmQSHS5jbHVzdGVyLnYxLlNraXBSZWNvcmRSZXF1ZXN0Gh4uY2x1c3Rlci52MS5Ta2lwUmVjb3JkUmVzcG9uc2UiAGIGcHJvdG8z");
 
 /**
  * @generated from message cluster.v1.Member
@@ -702,6 +702,8 @@ export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PUR
   messageDesc(file_cluster_v1_cluster, 24);
 
 /**
+ * For consumers, the numbers are sums over the topics of the name, and the members are the workers.
+ *
  * @generated from message cluster.v1.GroupSummary
  */
 export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
@@ -742,6 +744,23 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
    * @generated from field: uint32 size_bytes = 6;
    */
   sizeBytes: number;
+
+  /**
+   * @generated from field: cluster.v1.GroupKind kind = 7;
+   */
+  kind: GroupKind;
+
+  /**
+   * As in GroupTopic; 0 for Kafka clients.
+   *
+   * @generated from field: uint32 waiting_lanes = 8;
+   */
+  waitingLanes: number;
+
+  /**
+   * @generated from field: uint64 dead_records = 9;
+   */
+  deadRecords: bigint;
 };
 
 /**
@@ -812,11 +831,24 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
   partitions: GroupPartition[];
 
   /**
-   * The number of members and partitions that are missing here, because the answer would be too large.
+   * The number of members, partitions, topics, workers and lanes that are missing here, because the answer would be
+   * too large.
    *
    * @generated from field: uint32 omitted = 7;
    */
   omitted: number;
+
+  /**
+   * @generated from field: cluster.v1.GroupKind kind = 8;
+   */
+  kind: GroupKind;
+
+  /**
+   * Only for consumers, by name. They have no `members`.
+   *
+   * @generated from field: repeated cluster.v1.GroupTopic topics = 9;
+   */
+  topics: GroupTopic[];
 };
 
 /**
@@ -825,6 +857,151 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
  */
 export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 27);
+
+/**
+ * The state of consumers in one topic. A lane is the unfinished records that must keep their order.
+ *
+ * @generated from message cluster.v1.GroupTopic
+ */
+export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
+  /**
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * @generated from field: cluster.v1.GroupOrder order = 2;
+   */
+  order: GroupOrder;
+
+  /**
+   * Those that have a lease, or have called recently.
+   *
+   * @generated from field: repeated string workers = 3;
+   */
+  workers: string[];
+
+  /**
+   * @generated from field: uint64 lag_records = 4;
+   */
+  lagRecords: bigint;
+
+  /**
+   * @generated from field: uint64 leased_records = 5;
+   */
+  leasedRecords: bigint;
+
+  /**
+   * Lanes whose first record waits for its next attempt.
+   *
+   * @generated from field: uint32 waiting_lanes = 6;
+   */
+  waitingLanes: number;
+
+  /**
+   * @generated from field: string dead_topic = 7;
+   */
+  deadTopic: string;
+
+  /**
+   * Dead letters that no redrive has covered.
+   *
+   * @generated from field: uint64 dead_records = 8;
+   */
+  deadRecords: bigint;
+
+  /**
+   * Records that were erased, or removed by retention, before the group had finished them.
+   *
+   * @generated from field: uint64 skipped_records = 9;
+   */
+  skippedRecords: bigint;
+
+  /**
+   * Those that are leased or wait, the oldest first.
+   *
+   * @generated from field: repeated cluster.v1.GroupLane lanes = 10;
+   */
+  lanes: GroupLane[];
+};
+
+/**
+ * Describes the message cluster.v1.GroupTopic.
+ * Use `create(GroupTopicSchema)` to create a new message.
+ */
+export const GroupTopicSchema: GenMessage<GroupTopic> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 28);
+
+/**
+ * The first record of a lane.
+ *
+ * @generated from message cluster.v1.GroupLane
+ */
+export type GroupLane = Message<"cluster.v1.GroupLane"> & {
+  /**
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * @generated from field: uint64 offset = 2;
+   */
+  offset: bigint;
+
+  /**
+   * The record is a dead letter that is handled again: `partition` and `offset` are those in `dead_topic`.
+   *
+   * @generated from field: bool redriven = 3;
+   */
+  redriven: boolean;
+
+  /**
+   * Absent: the lane waits.
+   *
+   * @generated from field: optional string worker = 4;
+   */
+  worker?: string | undefined;
+
+  /**
+   * The attempts that have failed, and the leases that have expired.
+   *
+   * @generated from field: uint32 failures = 5;
+   */
+  failures: number;
+
+  /**
+   * @generated from field: uint32 expiries = 6;
+   */
+  expiries: number;
+
+  /**
+   * The time until the next attempt.
+   *
+   * @generated from field: uint64 wait_ms = 7;
+   */
+  waitMs: bigint;
+
+  /**
+   * The time since the record was first leased.
+   *
+   * @generated from field: uint64 age_ms = 8;
+   */
+  ageMs: bigint;
+
+  /**
+   * The beginning of the last error, as the worker reported it.
+   *
+   * @generated from field: string error = 9;
+   */
+  error: string;
+};
+
+/**
+ * Describes the message cluster.v1.GroupLane.
+ * Use `create(GroupLaneSchema)` to create a new message.
+ */
+export const GroupLaneSchema: GenMessage<GroupLane> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 29);
 
 /**
  * @generated from message cluster.v1.GroupMember
@@ -858,7 +1035,7 @@ export type GroupMember = Message<"cluster.v1.GroupMember"> & {
  * Use `create(GroupMemberSchema)` to create a new message.
  */
 export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 28);
+  messageDesc(file_cluster_v1_cluster, 30);
 
 /**
  * @generated from message cluster.v1.GroupPartition
@@ -901,6 +1078,13 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
    * @generated from field: optional string member = 6;
    */
   member?: string | undefined;
+
+  /**
+   * Why consumers cannot get the records of the partition, if they cannot.
+   *
+   * @generated from field: optional string problem = 7;
+   */
+  problem?: string | undefined;
 };
 
 /**
@@ -908,7 +1092,7 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
  * Use `create(GroupPartitionSchema)` to create a new message.
  */
 export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 29);
+  messageDesc(file_cluster_v1_cluster, 31);
 
 /**
  * @generated from message cluster.v1.ResetGroupRequest
@@ -920,6 +1104,8 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
   group: string;
 
   /**
+   * Can be empty if consumers use the name for only one topic.
+   *
    * @generated from field: string topic = 2;
    */
   topic: string;
@@ -932,6 +1118,8 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
   partition?: number | undefined;
 
   /**
+   * Can be absent with `order`: each partition then continues at its lowest unfinished offset.
+   *
    * @generated from oneof cluster.v1.ResetGroupRequest.to
    */
   to: {
@@ -957,6 +1145,13 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
   } | { case: undefined; value?: undefined };
 
   /**
+   * The new order of a group of consumers. Unspecified: it stays.
+   *
+   * @generated from field: cluster.v1.GroupOrder order = 7;
+   */
+  order: GroupOrder;
+
+  /**
    * @generated from field: string log = 10;
    */
   log: string;
@@ -967,7 +1162,7 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
  * Use `create(ResetGroupRequestSchema)` to create a new message.
  */
 export const ResetGroupRequestSchema: GenMessage<ResetGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 30);
+  messageDesc(file_cluster_v1_cluster, 32);
 
 /**
  * @generated from message cluster.v1.ResetGroupResponse
@@ -977,6 +1172,13 @@ export type ResetGroupResponse = Message<"cluster.v1.ResetGroupResponse"> & {
    * @generated from field: repeated cluster.v1.ResetPartition partitions = 1;
    */
   partitions: ResetPartition[];
+
+  /**
+   * Empty from a server of release 0.2.0.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
 };
 
 /**
@@ -984,7 +1186,7 @@ export type ResetGroupResponse = Message<"cluster.v1.ResetGroupResponse"> & {
  * Use `create(ResetGroupResponseSchema)` to create a new message.
  */
 export const ResetGroupResponseSchema: GenMessage<ResetGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 31);
+  messageDesc(file_cluster_v1_cluster, 33);
 
 /**
  * @generated from message cluster.v1.ResetPartition
@@ -1013,7 +1215,7 @@ export type ResetPartition = Message<"cluster.v1.ResetPartition"> & {
  * Use `create(ResetPartitionSchema)` to create a new message.
  */
 export const ResetPartitionSchema: GenMessage<ResetPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 32);
+  messageDesc(file_cluster_v1_cluster, 34);
 
 /**
  * @generated from message cluster.v1.DeleteGroupRequest
@@ -1035,7 +1237,7 @@ export type DeleteGroupRequest = Message<"cluster.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 33);
+  messageDesc(file_cluster_v1_cluster, 35);
 
 /**
  * @generated from message cluster.v1.DeleteGroupResponse
@@ -1048,7 +1250,129 @@ export type DeleteGroupResponse = Message<"cluster.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 34);
+  messageDesc(file_cluster_v1_cluster, 36);
+
+/**
+ * @generated from message cluster.v1.RedriveGroupRequest
+ */
+export type RedriveGroupRequest = Message<"cluster.v1.RedriveGroupRequest"> & {
+  /**
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * Can be empty if the name has only one topic.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * @generated from field: string log = 10;
+   */
+  log: string;
+};
+
+/**
+ * Describes the message cluster.v1.RedriveGroupRequest.
+ * Use `create(RedriveGroupRequestSchema)` to create a new message.
+ */
+export const RedriveGroupRequestSchema: GenMessage<RedriveGroupRequest> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 37);
+
+/**
+ * @generated from message cluster.v1.RedriveGroupResponse
+ */
+export type RedriveGroupResponse = Message<"cluster.v1.RedriveGroupResponse"> & {
+  /**
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * The number of dead letters that the group will handle again.
+   *
+   * @generated from field: uint64 records = 2;
+   */
+  records: bigint;
+};
+
+/**
+ * Describes the message cluster.v1.RedriveGroupResponse.
+ * Use `create(RedriveGroupResponseSchema)` to create a new message.
+ */
+export const RedriveGroupResponseSchema: GenMessage<RedriveGroupResponse> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 38);
+
+/**
+ * Names a record as GroupLane does.
+ *
+ * @generated from message cluster.v1.SkipRecordRequest
+ */
+export type SkipRecordRequest = Message<"cluster.v1.SkipRecordRequest"> & {
+  /**
+   * @generated from field: string group = 1;
+   */
+  group: string;
+
+  /**
+   * The topic of the group. Can be empty if the name has only one.
+   *
+   * @generated from field: string topic = 2;
+   */
+  topic: string;
+
+  /**
+   * Can be absent if there is only one.
+   *
+   * @generated from field: optional uint32 partition = 3;
+   */
+  partition?: number | undefined;
+
+  /**
+   * Required.
+   *
+   * @generated from field: optional uint64 offset = 4;
+   */
+  offset?: bigint | undefined;
+
+  /**
+   * @generated from field: bool redriven = 5;
+   */
+  redriven: boolean;
+
+  /**
+   * @generated from field: string log = 10;
+   */
+  log: string;
+};
+
+/**
+ * Describes the message cluster.v1.SkipRecordRequest.
+ * Use `create(SkipRecordRequestSchema)` to create a new message.
+ */
+export const SkipRecordRequestSchema: GenMessage<SkipRecordRequest> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 39);
+
+/**
+ * @generated from message cluster.v1.SkipRecordResponse
+ */
+export type SkipRecordResponse = Message<"cluster.v1.SkipRecordResponse"> & {
+  /**
+   * The topic that has the dead letter.
+   *
+   * @generated from field: string dead_topic = 1;
+   */
+  deadTopic: string;
+};
+
+/**
+ * Describes the message cluster.v1.SkipRecordResponse.
+ * Use `create(SkipRecordResponseSchema)` to create a new message.
+ */
+export const SkipRecordResponseSchema: GenMessage<SkipRecordResponse> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 40);
 
 /**
  * @generated from enum cluster.v1.MemberRole
@@ -1080,6 +1404,85 @@ export type MemberRole = (typeof MemberRole)[keyof typeof MemberRole] | UnknownE
  */
 export const MemberRoleSchema: GenEnum<MemberRole> = /*@__PURE__*/
   enumDesc(file_cluster_v1_cluster, 0);
+
+/**
+ * The clients that use the name of a group.
+ *
+ * @generated from enum cluster.v1.GroupKind
+ */
+export const GroupKind = {
+  /**
+   * A server of release 0.2.0, which has only groups of Kafka clients.
+   *
+   * @generated from enum value: GROUP_KIND_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * @generated from enum value: GROUP_KIND_KAFKA = 1;
+   */
+  KAFKA: 1,
+
+  /**
+   * Consumers, which call log.v1.Log/Work.
+   *
+   * @generated from enum value: GROUP_KIND_CONSUMER = 2;
+   */
+  CONSUMER: 2,
+} as const;
+
+/**
+ * The clients that use the name of a group.
+ *
+ * @generated from enum cluster.v1.GroupKind
+ */
+export type GroupKind = (typeof GroupKind)[keyof typeof GroupKind] | UnknownEnum;
+
+/**
+ * Describes the enum cluster.v1.GroupKind.
+ */
+export const GroupKindSchema: GenEnum<GroupKind> = /*@__PURE__*/
+  enumDesc(file_cluster_v1_cluster, 1);
+
+/**
+ * Which records wait for each other: those of one key, those of one partition, or none.
+ *
+ * @generated from enum cluster.v1.GroupOrder
+ */
+export const GroupOrder = {
+  /**
+   * @generated from enum value: GROUP_ORDER_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * @generated from enum value: GROUP_ORDER_KEY = 1;
+   */
+  KEY: 1,
+
+  /**
+   * @generated from enum value: GROUP_ORDER_PARTITION = 2;
+   */
+  PARTITION: 2,
+
+  /**
+   * @generated from enum value: GROUP_ORDER_NONE = 3;
+   */
+  NONE: 3,
+} as const;
+
+/**
+ * Which records wait for each other: those of one key, those of one partition, or none.
+ *
+ * @generated from enum cluster.v1.GroupOrder
+ */
+export type GroupOrder = (typeof GroupOrder)[keyof typeof GroupOrder] | UnknownEnum;
+
+/**
+ * Describes the enum cluster.v1.GroupOrder.
+ */
+export const GroupOrderSchema: GenEnum<GroupOrder> = /*@__PURE__*/
+  enumDesc(file_cluster_v1_cluster, 2);
 
 /**
  * The start or the end of a partition, or no position.
@@ -1121,7 +1524,7 @@ export type GroupPosition = (typeof GroupPosition)[keyof typeof GroupPosition] |
  * Describes the enum cluster.v1.GroupPosition.
  */
 export const GroupPositionSchema: GenEnum<GroupPosition> = /*@__PURE__*/
-  enumDesc(file_cluster_v1_cluster, 1);
+  enumDesc(file_cluster_v1_cluster, 3);
 
 /**
  * @generated from service cluster.v1.Cluster
@@ -1231,7 +1634,7 @@ export const Cluster: GenService<{
     output: typeof EraseRecordsResponseSchema;
   },
   /**
-   * Lists the consumer groups of Kafka clients, by name.
+   * Lists the groups of consumers and of Kafka clients, by name.
    *
    * @generated from rpc cluster.v1.Cluster.ListGroups
    */
@@ -1262,6 +1665,7 @@ export const Cluster: GenService<{
   },
   /**
    * Deletes a consumer group without members, with its committed offsets.
+   * If consumers use the name for several topics, delete each by ResetGroup with GROUP_POSITION_NONE.
    *
    * @generated from rpc cluster.v1.Cluster.DeleteGroup
    */
@@ -1269,6 +1673,26 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof DeleteGroupRequestSchema;
     output: typeof DeleteGroupResponseSchema;
+  },
+  /**
+   * Lets a group of consumers handle its dead letters again, up to their present end.
+   *
+   * @generated from rpc cluster.v1.Cluster.RedriveGroup
+   */
+  redriveGroup: {
+    methodKind: "unary";
+    input: typeof RedriveGroupRequestSchema;
+    output: typeof RedriveGroupResponseSchema;
+  },
+  /**
+   * Makes the first record of a lane a dead letter now, so that the records behind it continue.
+   *
+   * @generated from rpc cluster.v1.Cluster.SkipRecord
+   */
+  skipRecord: {
+    methodKind: "unary";
+    input: typeof SkipRecordRequestSchema;
+    output: typeof SkipRecordResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_cluster_v1_cluster, 0);

@@ -1,4 +1,4 @@
-/** The metric of the lag: bounded, computed in steps, and only on the leader. */
+/** The gauges of groups: bounded, computed in steps, and only on the leader. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { silentObserver } from "../base/index.ts";
@@ -6,8 +6,8 @@ import type { Labels } from "../base/index.ts";
 import { encodeOffsetsEntry } from "../groups/entry-codec.ts";
 import { GroupTable } from "../groups/index.ts";
 import { decodeAssignment } from "../kafka/index.ts";
-import type { Topics } from "../service/index.ts";
-import { GroupLagMetrics } from "./lag-metrics.ts";
+import type { ConsumerSummary, ConsumerTable, Topics } from "../service/index.ts";
+import { GroupMetrics } from "./metrics.ts";
 import * as limits from "./limits.ts";
 
 const END = 1_000;
@@ -36,21 +36,53 @@ function commit(
   table.apply({ payload: encodeOffsetsEntry(group, changes, changes.length), appendedAt: 0 });
 }
 
-function metricsOf(state: { table: GroupTable | undefined }) {
-  const shown = new Map<string, number>();
-  const gauge = (_name: string, value?: number, { group, topic }: Labels = {}): void => {
+function metricsOf(state: { table: GroupTable | undefined }, consumers?: ConsumerTable) {
+  const gauges = new Map<string, Map<string, number>>();
+  const seriesOf = (name: string): Map<string, number> => {
+    if (!gauges.has(name)) gauges.set(name, new Map());
+    return gauges.get(name) as Map<string, number>;
+  };
+  const gauge = (name: string, value?: number, { group, topic }: Labels = {}): void => {
     const key = `${group} ${topic}`;
-    if (value === undefined) shown.delete(key);
-    else shown.set(key, value);
+    if (value === undefined) seriesOf(name).delete(key);
+    else seriesOf(name).set(key, value);
     // A metric has no room for more series.
-    assert.ok(shown.size <= limits.metricSeriesMax);
+    assert.ok(seriesOf(name).size <= limits.metricSeriesMax);
   };
-  const observer = { ...silentObserver, gauge };
-  return {
-    shown,
-    metrics: new GroupLagMetrics({ decodeAssignment, topics, observer, table: () => state.table }),
-  };
+  const metrics = new GroupMetrics({
+    decodeAssignment,
+    topics,
+    observer: { ...silentObserver, gauge },
+    table: () => state.table,
+    consumers: { table: consumers },
+  });
+  return { shown: seriesOf("consumer_group_lag_records"), seriesOf, metrics };
 }
+
+test("the lag of other groups does not displace dead letters or a stuck record", async () => {
+  const well = {
+    lagRecords: END,
+    leasedRecords: 1,
+    waitingLanes: 0,
+    deadRecords: 0,
+    oldestAgeMs: 5,
+  };
+  const groups = new Map<string, Partial<ConsumerSummary>>();
+  for (let at = 0; at < 2 * limits.groupLagSeriesMax; at++) groups.set(`busy${at}`, well);
+  groups.set("dead", { ...well, lagRecords: 0, deadRecords: 2 });
+  groups.set("stuck", { ...well, lagRecords: 1, waitingLanes: 1, oldestAgeMs: 90_000 });
+  const consumers = {
+    names: [...groups.keys()],
+    topicsOf: () => ["orders"],
+    summary: ({ group }: { group: string }) => groups.get(group),
+  } as unknown as ConsumerTable;
+  const { shown, seriesOf, metrics } = metricsOf({ table: undefined }, consumers);
+  await metrics.update();
+  assert.deepEqual([shown.size, shown.has("stuck orders")], [limits.groupLagSeriesMax, false]);
+  assert.equal(seriesOf("consumer_group_dead_records").get("dead orders"), 2);
+  assert.equal(seriesOf("consumer_group_waiting_lanes").get("stuck orders"), 1);
+  assert.equal(seriesOf("consumer_group_oldest_age_seconds").get("stuck orders"), 90);
+});
 
 describe("the lag of consumer groups", () => {
   test("is the sum for each group and topic, and ends with the group, the topic and the leadership", async () => {

@@ -1,0 +1,159 @@
+/** A consumer group as text: its state, what is wrong with it, and the commands that help. */
+import { printable, printableLines } from "../../base/index.ts";
+import type { GroupDetails, GroupLane, GroupTopic } from "../../base/index.ts";
+import { counted } from "./counted.ts";
+import { namesInWords } from "./names.ts";
+import { table } from "./table.ts";
+
+const MEMBER_HEADINGS = ["member", "client id", "host"];
+const PARTITION_HEADINGS = ["topic", "partition", "committed", "end", "lag"];
+const LANE_HEADINGS = ["partition", "offset", "state", "failed", "expired", "age", "last error"];
+/** The lanes of a topic in the table. `--json` has more. */
+const LANES_SHOWN_MAX = 20;
+/** A record that is leased for longer gets advice, also if it has not failed. */
+const SLOW_HANDLER_MS = 60_000;
+/** Stands for a value that does not exist. */
+export const NONE = "-";
+
+/** `address`: that of the command, which the suggested ones need too. */
+export function groupText(details: GroupDetails, address?: string): string {
+  const { name, kind, state, lagRecords, members, topics, partitions, omitted } = details;
+  const parts = [`${printable(name)}: state ${state}, lag ${counted(lagRecords, "record")}`];
+  if (members.length > 0) {
+    const rows = members.map(({ id, clientId, clientHost }) => [id, clientId, clientHost]);
+    parts.push(table([MEMBER_HEADINGS, ...rows]));
+  }
+  if (partitions.length > 0) {
+    const rows = partitions.map(({ topic, partition, committed, end, lagRecords: lag, member }) => [
+      ...[topic, String(partition), shown(committed), String(end), shown(lag)],
+      member ?? NONE,
+    ]);
+    // Workers have no partitions of their own.
+    const columns = PARTITION_HEADINGS.length + (kind === "kafka" ? 1 : 0);
+    const all = [[...PARTITION_HEADINGS, "member"], ...rows];
+    parts.push(table(all.map((row) => row.slice(0, columns))));
+  }
+  for (const { topic, partition, problem } of partitions) {
+    if (problem === null) continue;
+    parts.push(
+      printable(`Partition ${partition} of ${topic} cannot be read, so it waits: ${problem}`),
+    );
+  }
+  const command = (verb: string, options: string, argument?: string): string =>
+    commandLine(
+      verb,
+      address === undefined ? options : `${options} --address ${address}`,
+      argument,
+    );
+  for (const topic of topics) {
+    parts.push(figuresOf(topic), ...lanesOf(topic), ...adviceFor(name, topic, command));
+  }
+  if (omitted > 0) parts.push(`${counted(omitted, "further row")} left out`);
+  return parts.join("\n\n");
+}
+
+export function shown(offset: number | null): string {
+  return offset === null ? NONE : String(offset);
+}
+
+function figuresOf(group: GroupTopic): string {
+  const { topic, order, workers, leasedRecords, waitingLanes, deadRecords, skippedRecords } = group;
+  const figures = [
+    counted(leasedRecords, "leased record"),
+    counted(waitingLanes, "waiting lane"),
+    counted(deadRecords, "dead letter"),
+  ];
+  const lines = [
+    `consumers of ${topic}: order ${order}, ${figures.join(", ")}`,
+    `workers: ${workers.length === 0 ? "none" : namesInWords(workers)}`,
+  ];
+  if (skippedRecords > 0) {
+    lines.push(
+      `skipped: ${counted(skippedRecords, "record")}, erased or deleted before the group had finished`,
+    );
+  }
+  return lines.map(printable).join("\n");
+}
+
+function lanesOf({ lanes }: GroupTopic): string[] {
+  if (lanes.length === 0) return [];
+  const rows = lanes
+    .slice(0, LANES_SHOWN_MAX)
+    .map((lane) => [
+      ...[String(lane.partition), String(lane.offset), stateOf(lane)],
+      ...[String(lane.failures), String(lane.expiries), duration(lane.ageMs), lane.error || NONE],
+    ]);
+  const more = lanes.length - rows.length;
+  const rest = more > 0 ? `\n--json shows ${counted(more, "newer lane")} too` : "";
+  return [table([LANE_HEADINGS, ...rows]) + rest];
+}
+
+function stateOf({ worker, waitMs, redriven }: GroupLane): string {
+  const wait = waitMs > 0 ? `next attempt in ${duration(waitMs)}` : "waits for a worker";
+  return `${redriven ? "redriven, " : ""}${worker === null ? wait : `leased to ${worker}`}`;
+}
+
+type CommandLine = (verb: string, options: string, argument?: string) => string;
+
+function adviceFor(name: string, group: GroupTopic, command: CommandLine): string[] {
+  const { topic, order, workers, lagRecords, deadTopic, deadRecords, lanes } = group;
+  const advice: string[][] = [];
+  if (workers.length === 0 && lagRecords > 0) {
+    advice.push([`No worker has asked for records of ${topic} recently. Start one.`]);
+  }
+  const stuck = lanes.find(
+    (lane) => lane.failures + lane.expiries > 0 || lane.ageMs >= SLOW_HANDLER_MS,
+  );
+  if (stuck !== undefined) {
+    const { partition, offset, redriven } = stuck;
+    const source = redriven ? deadTopic : topic;
+    const behind = order === "none" ? "" : ` Later records of its ${order} wait for it.`;
+    const lane = `--partition ${partition} --offset ${offset}${redriven ? " --redriven" : ""}`;
+    advice.push([
+      `Offset ${offset} in partition ${partition} of ${source} is unfinished after ${duration(stuck.ageMs)}: ${causeOf(stuck)}.${behind}`,
+      "Read the record:",
+      command(
+        "consume",
+        `--topic ${source} --partition ${partition} --from ${offset} --limit 1 --json`,
+      ),
+      "Correct the handler, or make the record a dead letter now:",
+      command("group skip", `--topic ${topic} ${lane}`, name),
+    ]);
+  }
+  if (deadRecords > 0) {
+    advice.push([
+      `${deadTopic} has ${counted(deadRecords, "dead letter")} to handle. The headers have the errors:`,
+      command("consume", `--topic ${deadTopic} --last ${deadRecords} --json`),
+      "When the cause is corrected, let the group try again:",
+      command("group redrive", `--topic ${topic}`, name),
+    ]);
+  }
+  return advice.map((lines) => printableLines(lines.join("\n")));
+}
+
+function causeOf({ failures, expiries, worker }: GroupLane): string {
+  const causes = [];
+  if (failures > 0) causes.push(`its handler has failed ${counted(failures, "time")}`);
+  if (expiries > 0) {
+    causes.push(`its worker has died or was blocked ${counted(expiries, "time")}`);
+  }
+  if (causes.length > 0) return causes.join(", and ");
+  return worker === null ? "its handler has postponed it" : "its handler has not returned";
+}
+
+/** Names of consumers and topics need no quotes in a shell, but can look like an option. */
+function commandLine(verb: string, options: string, argument: string | undefined): string {
+  if (argument === undefined) return `  proglog ${verb} ${options}`;
+  return argument.startsWith("-")
+    ? `  proglog ${verb} ${options} -- ${argument}`
+    : `  proglog ${verb} ${argument} ${options}`;
+}
+
+/** In the largest unit of which there are at least two. */
+function duration(ms: number): string {
+  const seconds = Math.ceil(ms / 1_000);
+  if (seconds < 120) return `${seconds}s`;
+  if (seconds < 2 * 3_600) return `${Math.floor(seconds / 60)}m`;
+  if (seconds < 2 * 86_400) return `${Math.floor(seconds / 3_600)}h`;
+  return `${Math.floor(seconds / 86_400)}d`;
+}
