@@ -8,7 +8,7 @@ import { freePorts, makeFolder, runProgram, startProgram } from "../support/prog
 import { root } from "../support/root.ts";
 import { needsCurl } from "../support/sessions.ts";
 import { runExamples, saveExamples } from "./examples.ts";
-import { differs, findFiles, findSnippets, findShellComments } from "./snippets.ts";
+import { differs, findSnippets, findShellComments } from "./snippets.ts";
 
 const DOCUMENTS = [
   "README.md",
@@ -19,13 +19,6 @@ const DOCUMENTS = [
 
   "docs/command-line.md",
 ];
-
-/** Runs the script of the tutorial's web page until it shows a line. */
-const SHOW_PAGE = `
-const append = (text) => process.stdout.write(text, () => process.exit());
-globalThis.document = { querySelector: () => ({ append }) };
-import("./page.mjs");
-`;
 
 const TSCONFIG = {
   compilerOptions: {
@@ -71,10 +64,6 @@ for (const document of DOCUMENTS) {
       });
     }
     await runExamples(t, page, folder, server);
-    if (findFiles(page).has("page.mjs")) {
-      const shown = runProgram(process.execPath, ["--eval", SHOW_PAGE], { cwd: folder });
-      assert.match(shown, /^\w+ owes \d+ cents\n/);
-    }
     assert.equal(await server.end("SIGTERM"), 0, server.stderr());
   });
 }

@@ -1,0 +1,6 @@
+export function bill(order) {
+  const customer = new TextDecoder().decode(order.key);
+  const { cents } = order.json();
+  if (!Number.isInteger(cents)) throw new Error(`${JSON.stringify(cents)} is no amount`);
+  order.produce("invoices", { key: customer, value: JSON.stringify({ customer, cents }) });
+}

@@ -1,0 +1,23 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { startTestServer } from "proglog/testing";
+import { bill } from "./billing.mjs";
+
+test("bills the order after a bad one", async (t) => {
+  const server = await startTestServer({ topics: ["orders", "invoices"] });
+  t.after(() => server.close());
+  const client = server.client();
+  const orders = client.topic("orders");
+  await orders.produce({ key: "ada", value: '{"cents":"twelve"}' });
+  await orders.produce({ key: "ada", value: '{"cents":5}' });
+
+  const billing = orders.consumer("billing", { attempts: 1 });
+  const running = billing.run(bill, { onError() {} });
+  for await (const invoice of client.topic("invoices").records({ follow: true, limit: 1 })) {
+    assert.deepEqual(invoice.json(), { customer: "ada", cents: 5 });
+  }
+  await Promise.all([billing.close(), running]);
+
+  const dead = await client.topic("orders.billing.dead").read(0);
+  assert.equal(dead.text(), '{"cents":"twelve"}');
+});

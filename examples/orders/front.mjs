@@ -1,0 +1,37 @@
+import { readFile } from "node:fs/promises";
+import { createServer } from "node:http";
+import { json } from "node:stream/consumers";
+import { pipeline } from "node:stream/promises";
+
+export function createFront(client) {
+  const routes = {
+    async "POST /orders"(request, response) {
+      const { customer, cents } = await json(request);
+      const order = { key: customer, value: JSON.stringify({ cents }) };
+      const { offset } = await client.topic("orders").produce(order);
+      response.writeHead(202).end(`order ${offset}\n`);
+    },
+    async "GET /invoices"(request, response) {
+      // A browser that connects again states the id of its last event.
+      const from = Number(request.headers["last-event-id"] ?? -1) + 1;
+      const invoices = client.topic("invoices").records({ from, follow: true });
+      response.on("close", () => invoices.close());
+      response.writeHead(200, { "content-type": "text/event-stream" }).flushHeaders();
+      await pipeline(eventsOf(invoices), response);
+    },
+    async "GET /"(request, response) {
+      response.end(await readFile(new URL("index.html", import.meta.url)));
+    },
+  };
+  return createServer((request, response) => {
+    const route = routes[`${request.method} ${request.url}`];
+    if (route === undefined) return response.writeHead(404).end();
+    route(request, response).catch((error) => {
+      if (!response.headersSent) response.writeHead(error.retryable ? 503 : 400).end(error.message);
+    });
+  });
+}
+
+async function* eventsOf(records) {
+  for await (const record of records) yield `id: ${record.offset}\ndata: ${record.text()}\n\n`;
+}

@@ -1,0 +1,42 @@
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+import { startTestServer } from "proglog/testing";
+import { createFront } from "./front.mjs";
+
+async function startShop(t) {
+  const server = await startTestServer({ topics: ["orders", "invoices"] });
+  const client = server.client();
+  const front = createFront(client).listen(0, "127.0.0.1");
+  t.after(() => {
+    front.close().closeAllConnections();
+    return server.close();
+  });
+  await once(front, "listening");
+  return { client, url: `http://127.0.0.1:${front.address().port}` };
+}
+
+test("stores an order under its customer, and refuses a body that is not JSON", async (t) => {
+  const { client, url } = await startShop(t);
+  const post = (body) => fetch(`${url}/orders`, { method: "POST", body });
+  assert.equal((await post("twelve euros")).status, 400);
+  assert.equal((await post('{"customer":"ada","cents":5}')).status, 202);
+
+  const order = await client.topic("orders").read(0);
+  assert.equal(new TextDecoder().decode(order.key), "ada");
+  assert.deepEqual(order.json(), { cents: 5 });
+});
+
+test("a page that connects again gets the invoices after its last one", async (t) => {
+  const { client, url } = await startShop(t);
+  await client.topic("invoices").produce({ value: "1" });
+  const { body } = await fetch(`${url}/invoices`, { headers: { "last-event-id": "0" } });
+  await client.topic("invoices").produce({ value: "2" });
+
+  let events = "";
+  for await (const text of body.pipeThrough(new TextDecoderStream())) {
+    events += text;
+    if (events.endsWith("\n\n")) break;
+  }
+  assert.equal(events, "id: 1\ndata: 2\n\n");
+});
