@@ -6,7 +6,6 @@ import {
   encodeBatch,
   isInternalName,
   partitionOfKey,
-  isInternalName,
   ProglogError,
   recordSize,
   unknownPartition,
