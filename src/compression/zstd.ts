@@ -8,7 +8,7 @@ import { createRequire } from "node:module";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { Worker } from "node:worker_threads";
-import { ZSTDDecoder } from "zstddec";
+import type { ZSTDDecoder } from "zstddec";
 import { concatBytes, Semaphore } from "../base/index.ts";
 import { damaged, tooLarge } from "./failures.ts";
 import * as limits from "./limits.ts";
@@ -33,8 +33,7 @@ const WORKER_SOURCE = `
   });`;
 
 const require = createRequire(import.meta.url);
-const decoder = new ZSTDDecoder();
-let loaded: Promise<unknown> | undefined;
+let loaded: Promise<ZSTDDecoder> | undefined;
 const workerTurns = new Semaphore(1);
 let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefined;
 
@@ -46,7 +45,7 @@ export async function inflateZstd(block: Uint8Array, bytesMax: number): Promise<
   const frames = concatBytes([block, LAST_FRAME]);
   let content: Uint8Array = new Uint8Array(0);
   if (size.bytesMin <= limits.zstdInlineBytesMax) {
-    await (loaded ??= load());
+    const decoder = await loadedDecoder();
     await nextTurn();
     content = decoder.decode(frames, Math.min(roomBytes, limits.zstdInlineBytesMax) + 1);
   }
@@ -58,11 +57,27 @@ export async function inflateZstd(block: Uint8Array, bytesMax: number): Promise<
   throw size.bytesMax > bytesMax ? tooLarge(bytesMax) : damaged("zstd");
 }
 
+/** After a failure, the next call tries again: the process may only have run out of file descriptors. */
+function loadedDecoder(): Promise<ZSTDDecoder> {
+  return (loaded ??= load().catch((error: unknown) => {
+    loaded = undefined;
+    throw error;
+  }));
+}
+
+async function load(): Promise<ZSTDDecoder> {
+  // Not at the top of the file: a module that has failed to load is never loaded again.
+  const library = await import("zstddec");
+  const decoder = new library.ZSTDDecoder();
+  await initWithoutFetch(decoder);
+  return decoder;
+}
+
 /**
  * If `fetch` exists, `init` passes its own code through it as a `data:` URL. That would load Node's
  * HTTP client, and fail in programs that replace `fetch`. It looks for `fetch` before it returns.
  */
-function load(): Promise<unknown> {
+function initWithoutFetch(decoder: ZSTDDecoder): Promise<unknown> {
   const fetch = Object.getOwnPropertyDescriptor(globalThis, "fetch");
   Reflect.deleteProperty(globalThis, "fetch");
   try {

@@ -11,6 +11,7 @@ import {
 import { dirname, join } from "node:path";
 import { test } from "node:test";
 
+import { asZstd } from "../support/compressed.ts";
 import { installOffline, pack, useEntries } from "../support/package.ts";
 import { freePorts, makeFolder, runProgram, startProgram } from "../support/program.ts";
 import { root } from "../support/root.ts";
@@ -85,6 +86,19 @@ stub.waitForReady(Date.now() + 60_000, (error) => {
 });
 `;
 
+/** Decompresses a file twice. The first time, the library cannot be opened. */
+const AFTER_FAILED_LOAD = `
+const bundle = path.resolve("node_modules/proglog/dist/bundle");
+const { inflateInPieces } = require(bundle + "/compression.js");
+const library = bundle + "/libraries/zstddec/index.js";
+const options = { bytesMax: 100, codec: 4, take: ({ length }) => console.log(length) };
+const inflate = () => inflateInPieces(fs.readFileSync("small.zst"), options);
+fs.renameSync(library, library + ".away");
+inflate()
+  .catch(() => console.log("failed"))
+  .then(() => fs.renameSync(library + ".away", library))
+  .then(inflate);`;
+
 function link(project: string, name: string): void {
   mkdirSync(dirname(join(project, "node_modules", name)), { recursive: true });
   symlinkSync(join(root, "node_modules", name), join(project, "node_modules", name));
@@ -129,6 +143,11 @@ test("the installed package", needsCurl, async (t) => {
     assert.ok(copied.has("@grpc/grpc-js") && copied.has("@bufbuild/protobuf"));
     for (const { name } of components) copied.delete(name);
     assert.deepEqual([...copied], []);
+  });
+
+  await t.test("loads the decoder of zstd after an attempt has failed", () => {
+    writeFileSync(join(cwd, "small.zst"), asZstd(new Uint8Array(100)));
+    assert.equal(runProgram(process.execPath, ["-e", AFTER_FAILED_LOAD], { cwd }), "failed\n100\n");
   });
 
   const env = { ...freePorts(join(folder, "data")), npm_config_offline: "true" };
