@@ -18,3 +18,12 @@ test("files that can no longer be written are reported once, and the server cont
   files.close();
   assert.deepEqual(events, ["debug-telemetry.write-failed"]);
 });
+
+test("metrics that cannot be rendered are reported, and the server continues", (t) => {
+  const events: string[] = [];
+  const render = (): string => {
+    throw new Error("EMFILE: too many open files");
+  };
+  new DebugFiles(makeFolder(t), render, (_level, event) => events.push(event)).close();
+  assert.deepEqual(events, ["debug-telemetry.write-failed"]);
+});

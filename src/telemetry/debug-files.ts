@@ -36,7 +36,8 @@ export class DebugFiles {
 
   readonly exporter: SpanExporter = {
     export: (spans: ReadableSpan[], done: (result: ExportResult) => void): void => {
-      this.#append(this.#traces, spans.map((span) => `${JSON.stringify(asLine(span))}\n`).join(""));
+      const lines = spans.map((span) => `${JSON.stringify(asLine(span))}\n`);
+      this.#append(this.#traces, () => lines.join(""));
       done({ code: ExportResultCode.SUCCESS });
     },
     shutdown: () => Promise.resolve(),
@@ -48,12 +49,13 @@ export class DebugFiles {
   }
 
   #writeMetrics(): void {
-    this.#append(this.#metrics, `# ${new Date().toISOString()}\n${this.#render()}\n`);
+    this.#append(this.#metrics, () => `# ${new Date().toISOString()}\n${this.#render()}\n`);
   }
 
-  #append(file: string, text: string): void {
+  /** `textOf` can fail too: the first rendering of metrics loads a library from the disk. */
+  #append(file: string, textOf: () => string): void {
     try {
-      appendFileSync(file, text);
+      appendFileSync(file, textOf());
       this.#hasFailed = false;
     } catch (error) {
       // Logged once per series of failures, which can occur every second.
