@@ -59,7 +59,7 @@ export const DEFINITIONS: readonly Definition[] = [
   ),
   gauge("log_segments", "Segments of the log."),
   gauge("log_free_bytes", "Free space of the log's file system, at the last check."),
-  seconds("log_fsync_duration_seconds", "Duration of one fdatasync of the active segment."),
+  seconds("log_fsync_duration_seconds", "Duration of one fsync or O_DSYNC write of a segment."),
   counter("log_written_bytes_total", "Bytes written to segments, including fences."),
   {
     name: "log_group_entries",
