@@ -15,7 +15,7 @@ import type {
 import { findPartition } from "../service/index.ts";
 import type { ListedTopic, PartitionReader, Topics } from "../service/index.ts";
 
-type Reads = Omit<PartitionReader, "topic" | "topicId" | "partition" | "erasures">;
+type Reads = Omit<PartitionReader, "topic" | "topicId" | "partition" | "erasures" | "isErased">;
 type Calls = Pick<Topics, "append" | "appendBatch" | "createProducer" | "readBarrier" | "servers">;
 type CommittedTopic = Omit<ListedTopic, "partitionCount">;
 

@@ -4,7 +4,6 @@ import {
   batchBaseOffset,
   batchEndOffset,
   concatBytes,
-  hasErasedRecords,
   isEmptiedBatch,
   readBatchHeader,
   RecordCursor,
@@ -13,6 +12,7 @@ import type { BatchHeader, LeasedRecord } from "../base/index.ts";
 import { cursorIn } from "../compression/index.ts";
 import { hashBytes, indexAt, NO_KEY } from "../dispatch/index.ts";
 import type { Found, KeyRange } from "../dispatch/index.ts";
+import type { PartitionReader } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
 export const GONE: Found = { kind: "gone" };
@@ -24,6 +24,8 @@ const ONE_RECORD: BatchHeader = {
   lastOffsetDelta: 2 ** 31 - 1,
 };
 const recordCursor = new RecordCursor();
+
+type Erased = Pick<PartitionReader, "isErased">;
 
 /** A batch, and its decompressed records if it is compressed. */
 export interface OpenedBatch {
@@ -83,7 +85,7 @@ export class Chunk implements KeyRange {
   }
 
   /** Takes records of a batch until this chunk is full. Returns whether it has reached their end. */
-  fill(cursor: RecordCursor, term: number, mayBeErased: boolean): boolean {
+  fill(cursor: RecordCursor, term: number, log: Erased): boolean {
     const { bytes } = cursor;
     let copyFrom = bytes.length - cursor.unreadBytes;
     let start = copyFrom;
@@ -93,9 +95,8 @@ export class Chunk implements KeyRange {
       if (!hasMore) break;
       const end = bytes.length - cursor.unreadBytes;
       const { offset, keyStart } = cursor;
-      // Erasure leaves a record without content, in a batch with a mark.
-      const isErased = mayBeErased && keyStart < 0 && cursor.valueStart < 0 && !cursor.headerCount;
-      if (!isErased) {
+      const hasContent = keyStart >= 0 || cursor.valueStart >= 0 || cursor.headerCount > 0;
+      if (hasContent || !log.isErased(offset)) {
         this.offsets.push(offset);
         this.keys.push(keyStart < 0 ? NO_KEY : hashBytes(bytes, keyStart, cursor.keyEnd));
         this.#times.push(cursor.timestampMs);
@@ -142,7 +143,11 @@ function answerBytes({ contentBytes, headerCount }: RecordCursor): number {
  * The chunks of consecutive batches that were read for `offset`. One of them includes it. Each step is
  * short. Throws `CORRUPT_BATCH`.
  */
-export function* chunksOf(batches: readonly OpenedBatch[], offset: number): Generator<Chunk, void> {
+export function* chunksOf(
+  log: Erased,
+  batches: readonly OpenedBatch[],
+  offset: number,
+): Generator<Chunk, void> {
   const [first] = batches;
   if (first === undefined) return;
   const isLarge = (first.records?.length ?? 0) > limits.largeBatchKeptBytes;
@@ -154,7 +159,7 @@ export function* chunksOf(batches: readonly OpenedBatch[], offset: number): Gene
       const cursor = cursorIn(batch, records);
       const { leaderEpoch } = readBatchHeader(batch);
       cursor.skipTo(from);
-      while (!chunk.fill(cursor, leaderEpoch, hasErasedRecords(batch))) {
+      while (!chunk.fill(cursor, leaderEpoch, log)) {
         yield chunk.seal();
         keptBytes += chunk.memoryBytes;
         if (keptBytes >= limits.largeBatchKeptBytes && chunk.to > offset) return;

@@ -55,7 +55,7 @@ export class RecordCache {
       return undefined;
     this.#parseBytes -= bytes;
     const opened = batches.map((batch) => ({ batch, records: undefined }));
-    return this.#keep(log, [...chunksOf(opened, offset)], offset);
+    return this.#keep(log, [...chunksOf(log, opened, offset)], offset);
   }
 
   /** Reads the chunk with an offset. Rejects like `read` of the log, and like `inflateBatch`. */
@@ -71,8 +71,8 @@ export class RecordCache {
       }
       const opened = await this.#openSmall(batches, readBytes);
       const chunks = await (opened.length > 0
-        ? this.#parse(opened, offset)
-        : this.#largeTurns.run(() => this.#parseLarge(first, offset)));
+        ? this.#parse(log, opened, offset)
+        : this.#largeTurns.run(() => this.#parseLarge(log, first, offset)));
       if (log.erasures === erasures) this.#keep(log, chunks, offset);
     });
   }
@@ -103,7 +103,7 @@ export class RecordCache {
   }
 
   /** The size of a batch is not known in advance, so it waits for room for the largest one. */
-  async #parseLarge(batch: Uint8Array, offset: number): Promise<Chunk[]> {
+  async #parseLarge(log: PartitionReader, batch: Uint8Array, offset: number): Promise<Chunk[]> {
     const { meter, clock, inflate } = this.#deps;
     const shareBytes = Math.floor(limits.largeBatchMeterShare * meter.bytesMax);
     const bytes = Math.min(limits.readableBatchBytesMax, shareBytes);
@@ -117,17 +117,21 @@ export class RecordCache {
     account.hold(bytes);
     try {
       const { records } = await inflate(batch, limits.readableBatchBytesMax);
-      return await this.#parse([{ batch, records }], offset);
+      return await this.#parse(log, [{ batch, records }], offset);
     } finally {
       account.close();
     }
   }
 
-  async #parse(batches: readonly OpenedBatch[], offset: number): Promise<Chunk[]> {
+  async #parse(
+    log: PartitionReader,
+    batches: readonly OpenedBatch[],
+    offset: number,
+  ): Promise<Chunk[]> {
     const chunks: Chunk[] = [];
     // The log reads from its memory without a turn of the event loop.
     await nextTurn(this.#deps);
-    for (const chunk of chunksOf(batches, offset)) {
+    for (const chunk of chunksOf(log, batches, offset)) {
       chunks.push(chunk);
       if (chunk.isFull) await nextTurn(this.#deps);
     }

@@ -46,8 +46,7 @@ function recordOf(offsetDelta: number, valueBytes: number): Uint8Array {
 
 test("erased records are skipped and counted, also from the cache; an empty one is delivered", () =>
   withRig(async (rig) => {
-    await rig.produce(["a", "a", "a", "b", "c"]);
-    await rig.produce([{ value: null }]);
+    await rig.produce(["a", "a", "a", "b", "c", { value: null }]);
     const first = await rig.lease({ maxLeases: 2 });
     await rig.replica.eraseRecords(TO, { from: 1, to: 2 });
     await rig.replica.eraseRecords(TO, { from: 4, to: 5 });

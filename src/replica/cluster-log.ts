@@ -356,6 +356,11 @@ export class ReplicaPartition {
     return this.#deps.replica.erasures;
   }
 
+  isErased(offset: number): boolean {
+    const { erasures } = this.#deps.replica.topicTable;
+    return erasures.within(this, { from: offset, to: offset + 1 }).length > 0;
+  }
+
   async read(
     offset: number,
     maxBytes: number,

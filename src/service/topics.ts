@@ -138,6 +138,9 @@ export interface PartitionReader extends TopicPartition {
 
   /** Another number after each erasure of records. Batches that were read before may have them. */
   readonly erasures: number;
+
+  /** Whether a record was erased. In its batch, it looks like one that was appended without content. */
+  isErased(offset: number): boolean;
 }
 
 /**

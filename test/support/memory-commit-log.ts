@@ -289,6 +289,7 @@ function readerOf(log: MemoryCommitLog): PartitionReader {
     get erasures() {
       return log.erasures;
     },
+    isErased: () => false,
     read: (offset, maxBytes) => log.read(offset, maxBytes),
     readCached: (offset, maxBytes) => log.readCached(offset, maxBytes),
     offsetAtTime: (timestampMs) => log.offsetAtTime(timestampMs),
