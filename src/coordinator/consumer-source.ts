@@ -145,14 +145,15 @@ export class ConsumerSource implements GroupSource {
 
   async redrive(request: Asked<"redrive">): Promise<Answered<"redrive">> {
     const key = this.#keyOf(request);
+    // The client's workers get the records of that topic, which may be another client's.
+    this.#command.access?.check(this.#deadTopicOf(key));
     return { topic: key.topic, records: await this.#table.redrive(key) };
   }
 
   async skip(request: Asked<"skip">): Promise<Answered<"skip">> {
     const key = this.#keyOf(request);
     const { offset, redriven = false } = request;
-    const deadTopic = this.#table.summary(key)?.deadTopic;
-    if (deadTopic === undefined) throw unknownGroup(key.group);
+    const deadTopic = this.#deadTopicOf(key);
     const topic = redriven ? deadTopic : key.topic;
     const count = this.#command.topics.named(topic)?.partitionCount ?? 1;
     if (request.partition === undefined && count > 1) {
@@ -163,6 +164,12 @@ export class ConsumerSource implements GroupSource {
     }
     await this.#table.skip(key, { topic, partition: request.partition ?? 0, offset });
     return { deadTopic };
+  }
+
+  #deadTopicOf(key: ConsumerKey): string {
+    const deadTopic = this.#table.summary(key)?.deadTopic;
+    if (deadTopic === undefined) throw unknownGroup(key.group);
+    return deadTopic;
   }
 
   /** The one group that a command means. Throws unless the client may use it. */

@@ -11,6 +11,7 @@ p, root, *, administer
 p, watcher, *, monitor
 p, alice, news, consume
 p, bob, salaries, consume
+p, bob, salaries.index.dead, consume
 p, carol, weather, consume
 `;
 
@@ -53,6 +54,12 @@ test("a client sees and changes only the topics of a name that it may consume", 
     const denied = [statusFor(alice, "salaries"), statusFor(watcher, "news"), statusFor(carol)];
     assert.deepEqual(await Promise.all(denied), [403, 403, 403], verb);
   }
+
+  // A redrive reads the topic of the dead letters.
+  const redrive = async (client: GuardedClient, topic: string): Promise<number> =>
+    (await client.http("POST /v1/groups/redrive", { group, topic })).status;
+  const redrives = [redrive(alice, "news"), redrive(root, "news"), redrive(bob, "salaries")];
+  assert.deepEqual(await Promise.all(redrives), [403, 200, 200]);
 
   const codeFor = async ({ kafka: client }: GuardedClient) =>
     (await client.ask(kafka.OFFSET_FETCH, 5, { groupId: group, topics: null })).errorCode;
