@@ -1,4 +1,5 @@
 import type { Dispatcher, Group } from "../dispatch/index.ts";
+import type { Call } from "./call.ts";
 import { GroupRecords, topicDeleted } from "./group-records.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
@@ -13,6 +14,8 @@ export interface ActiveGroup {
   usedAtMs: number;
   /** When the topic for dead letters may be created again; Infinity while it is being created. */
   createAtMs: number;
+  /** The latest poll that waits on a follower, until its worker calls again. */
+  heldPoll: { readonly worker: string; readonly untilMs: number } | undefined;
 }
 
 /** Connects the groups of the core with their topics, polls and workers. An idle group has nothing here. */
@@ -45,19 +48,29 @@ export class ActiveGroups {
     let active = this.#active.get(group);
     if (active === undefined) {
       const records = new GroupRecords(group, this.cache, this.deps, this.onChange);
-      active = { records, workers: new Map(), usedAtMs: 0, createAtMs: 0 };
+      active = { records, workers: new Map(), usedAtMs: 0, createAtMs: 0, heldPoll: undefined };
       this.#active.set(group, active);
     }
     active.usedAtMs = this.deps.clock.monotonic();
     return active;
   }
 
-  noteCall(group: Group, worker: string): void {
-    const { workers, usedAtMs } = this.use(group);
+  noteCall(group: Group, { poll: { worker }, caller: { heldMs } }: Call): void {
+    const active = this.use(group);
+    const { workers, usedAtMs } = active;
+    if (heldMs !== undefined) {
+      active.heldPoll = { worker, untilMs: usedAtMs + Math.min(heldMs, limits.heldPollKnownMs) };
+    } else if (active.heldPoll?.worker === worker) active.heldPoll = undefined;
     if (workers.delete(worker)) this.#workersCount -= 1;
     if (worker === "" || this.#workersCount >= limits.workersListedMax) return;
     workers.set(worker, usedAtMs);
     this.#workersCount += 1;
+  }
+
+  /** The polls that wait here, and one more if some wait on followers. */
+  pollCountOf(group: Group): number {
+    const heldUntilMs = this.peek(group)?.heldPoll?.untilMs ?? -Infinity;
+    return this.polls.of(group).size + (this.deps.clock.monotonic() < heldUntilMs ? 1 : 0);
   }
 
   /** Wakes the group when its topic has new records for a poll. */

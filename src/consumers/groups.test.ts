@@ -101,6 +101,19 @@ test("reset and delete need a group without leases and polls", () =>
     await assert.rejects((await rig.consumers.loaded()).redrive(KEY), { code: "UNKNOWN_GROUP" });
   }));
 
+test("a group is in use while a poll waits on a follower, until its worker leaves or is silent", () =>
+  withRig(async (rig) => {
+    const table = await rig.consumers.loaded();
+    const reset = (): Promise<void> => table.reset({ ...KEY, offsets: [] });
+    for (const end of [() => rig.work(), () => rig.pass(2_000)]) {
+      await rig.work({ maxLeases: 1 }, { heldMs: 30_000 });
+      await assert.rejects(table.delete(KEY), { code: "GROUP_IN_USE" });
+      await assert.rejects(reset(), { code: "GROUP_IN_USE" });
+      await end();
+      await reset();
+    }
+  }));
+
 test("a rewrite over several entries deletes the older records, and keeps all lanes", () =>
   withRig(async (rig) => {
     await rig.produce(Array.from({ length: 1_000 }, (_, at) => `key ${at}`));

@@ -135,7 +135,7 @@ export class Round {
   #enter(group: Group, call: Call): void {
     const { polls } = this.#groups;
     const { poll } = call;
-    this.#groups.noteCall(group, poll.worker);
+    this.#groups.noteCall(group, call);
     const earlier = polls.repeatedBy(group, call);
     if (earlier !== undefined) this.#answerEmpty(earlier);
     const repeated = leasesOfRequest(group, poll);

@@ -128,7 +128,7 @@ export class Table implements ConsumerTable {
   }
 
   #checkUnused(group: Group): void {
-    const polls = this.#groups.polls.of(group).size;
+    const polls = this.#groups.pollCountOf(group);
     if (group.leaseCount + polls === 0) return;
     throw new ProglogError(
       "GROUP_IN_USE",

@@ -6,6 +6,8 @@ export interface WorkCaller {
   readonly subject: string;
   /** Ends a wait. Results may still be committed. */
   readonly signal?: AbortSignal | undefined;
+  /** For a forwarded poll: how long it waits on the follower after an answer without leases. */
+  readonly heldMs?: number | undefined;
 }
 
 /** Answers the calls of workers. On the leader, `consumers` does; other servers forward the calls. */

@@ -4,6 +4,7 @@
  */
 import { ProglogError } from "../../base/index.ts";
 import type { Clock, WorkRequest, WorkResponse } from "../../base/index.ts";
+import { Quota } from "../../dispatch/index.ts";
 import type { Topics } from "../../service/index.ts";
 import * as limits from "../limits.ts";
 
@@ -145,7 +146,7 @@ export class HeldPolls {
   readonly #clock: Clock;
   readonly #byTopic = new Map<string, PollTopic>();
   readonly #byRequest = new Map<string, HeldPoll>();
-  #count = 0;
+  readonly #quota = new Quota(limits.heldPollsMax);
   #cancelTick: (() => void) | undefined;
 
   constructor(topics: PollTopics, clock: Clock) {
@@ -155,8 +156,8 @@ export class HeldPolls {
 
   /** Call it before the first question, so that no record is missed. Throws `RESOURCE_EXHAUSTED`. */
   enter(request: WorkRequest, subject: string): HeldPoll {
-    if (this.#count >= limits.heldPollsMax) {
-      const message = `${limits.heldPollsMax} calls of workers already wait on this server: retry later`;
+    if (!this.#quota.admits(subject, 1)) {
+      const message = `too many workers of this client wait for records; the server has room for ${limits.heldPollsMax} of all clients: use fewer workers with a higher concurrency`;
       throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
     }
     const topic = this.#byTopic.get(request.topic) ?? new PollTopic();
@@ -166,10 +167,10 @@ export class HeldPolls {
     topic.groups.set(request.group, group);
     const key = keyOf(request, subject);
     const poll = new HeldPoll(group, () => {
-      this.#count -= 1;
+      this.#quota.add(subject, -1);
       if (this.#byRequest.get(key) === poll) this.#byRequest.delete(key);
     });
-    this.#count += 1;
+    this.#quota.add(subject, 1);
     if (request.requestId !== "") this.#byRequest.set(key, poll);
     this.#cancelTick ??= this.#clock.after(limits.pollRepeatMs, () => this.#tick());
     return poll;

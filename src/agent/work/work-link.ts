@@ -13,6 +13,7 @@ import {
 } from "../../api/index.ts";
 import { Deque, ProglogError } from "../../base/index.ts";
 import type { Clock, ConfigurationMember, WorkRequest, WorkResponse } from "../../base/index.ts";
+import { isPoll } from "../../service/index.ts";
 import type { WorkControl } from "../../service/index.ts";
 import type { PeerCalls } from "../../transport/index.ts";
 import * as limits from "../limits.ts";
@@ -159,8 +160,10 @@ export class WorkReceiver {
   async #answer(payload: Buffer, from: number): Promise<Uint8Array> {
     const end = 2 + payload.readUInt16LE(0);
     const subject = payload.toString("utf8", 2, end);
-    const request = Object.assign(decodeWorkRequest(payload.subarray(end)), { waitMs: 0 });
-    const bytes = encodeWorkResponse(await this.#local.work(request, { subject }));
+    const request = decodeWorkRequest(payload.subarray(end));
+    const caller = { subject, heldMs: isPoll(request) ? request.waitMs : undefined };
+    const response = await this.#local.work(Object.assign(request, { waitMs: 0 }), caller);
+    const bytes = encodeWorkResponse(response);
     if (bytes.length <= limits.forwardedWorkCallBytes) {
       return Buffer.concat([Buffer.of(WHOLE), bytes]);
     }

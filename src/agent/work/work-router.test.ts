@@ -7,6 +7,7 @@ import { CONSUMERS_TOPIC, ProglogError } from "../../base/index.ts";
 import type { WorkRequest, WorkResponse } from "../../base/index.ts";
 import type { PeerHandler, PeerIdentity } from "../../transport/index.ts";
 import * as limits from "../limits.ts";
+import { HeldPolls } from "./held-polls.ts";
 import { WorkRouter } from "./work-router.ts";
 import type { WorkRouterDeps } from "./work-router.ts";
 
@@ -30,11 +31,13 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false } = {}) {
   /** The leader leases one of `values` in each call, after `held`. */
   const leader = {
     asked: [] as [string, number][],
+    heldMs: undefined as number | undefined,
     values: [] as Uint8Array[],
     held: Promise.resolve(),
   };
   const consumers: WorkRouterDeps["consumers"] = {
-    work: async ({ waitMs, maxLeases }, { subject }): Promise<WorkResponse> => {
+    work: async ({ waitMs, maxLeases }, { subject, heldMs }): Promise<WorkResponse> => {
+      leader.heldMs = heldMs;
       leader.asked.push([subject, waitMs]);
       await leader.held;
       const leases = leader.values.splice(0, maxLeases).map((value) => {
@@ -94,7 +97,7 @@ test("a follower holds empty polls, and one of them asks again after a while or 
   const { follower, leader, listeners, after, grow } = setUp();
   const polls = Array.from({ length: 10 }, () => follower.work(POLL, ALICE));
   await after(0);
-  assert.equal(leader.asked.length, 10);
+  assert.deepEqual([leader.asked.length, leader.heldMs], [10, POLL.waitMs]);
   await after(limits.pollRepeatMs);
   assert.equal(leader.asked.length, 11);
   leader.values.push(...Array.from({ length: 6 }, () => Uint8Array.of(1)));
@@ -106,6 +109,21 @@ test("a follower holds empty polls, and one of them asks again after a while or 
   assert.deepEqual([...new Set(leader.asked.map(String))], ["alice,0"]);
   await after(limits.pollRepeatMs);
   assert.equal(listeners.size, 0);
+});
+
+test("one subject cannot take all places for polls on a follower", () => {
+  const polls = new HeldPolls(
+    { named: () => undefined, partition: () => undefined },
+    new ManualClock(),
+  );
+  const first = polls.enter(POLL, "alice");
+  const fill = (): void => {
+    for (let count = 1; count < limits.heldPollsMax; count++) polls.enter(POLL, "alice");
+  };
+  assert.throws(fill, { code: "RESOURCE_EXHAUSTED" });
+  first.leave(false);
+  polls.enter(POLL, "alice");
+  polls.enter(POLL, "bob");
 });
 
 test("a record that arrives while a poll is asking is not missed", async () => {
