@@ -1,8 +1,10 @@
 import { below, chance, encodeBatch } from "../../src/base/index.ts";
 import type {
+  AppendAnswer,
   AppendTarget,
   ProducerIdentity,
   Random,
+  RecordInput,
   TopicPartition,
 } from "../../src/base/index.ts";
 import type { Replica } from "../../src/replica/index.ts";
@@ -90,15 +92,25 @@ export class TopicClients implements Guests {
   #append(): void {
     const to = this.#target();
     const values = this.#newValues();
-    const [value] = values.map((each) => new TextEncoder().encode(each));
     const invokedAt = this.#clients.recorder.moment();
     this.#clients.ask(
-      (replica) =>
-        value !== undefined && values.length === 1
-          ? replica.append({ value }, { to })
-          : replica.appendBatch(batchOf(values), { to }),
+      (replica) => this.#send(replica, to, values),
       (outcome) => this.#record(to, values, invokedAt, outcome),
     );
+  }
+
+  /** One value is a record, two are records that share a proposal, and more are a batch. */
+  async #send(replica: Replica, to: AppendTarget, values: string[]): Promise<AppendAnswer> {
+    if (values.length > 2) return replica.appendBatch(batchOf(values), { to });
+    const records = values.map((each) => ({ value: new TextEncoder().encode(each) }));
+    if (records.length === 1) return replica.append(records[0] as RecordInput, { to });
+    const answers = await replica.appends.appendRecords(records, { to });
+    const [first, second] = answers as [AppendAnswer, AppendAnswer];
+    if (second.baseOffset !== first.baseOffset + 1) {
+      const offsets = `${first.baseOffset} and ${second.baseOffset}`;
+      this.#cluster.report("S1", `two records of one proposal got the offsets ${offsets}`);
+    }
+    return first;
   }
 
   /** Appends to two partitions, which may be the same one. */
