@@ -1,12 +1,13 @@
 import { execFile, spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import type { ChildProcess, SpawnOptions } from "node:child_process";
 import { once } from "node:events";
-import { accessSync, constants } from "node:fs";
+import { accessSync, constants, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { connect, createServer } from "node:net";
 import type { AddressInfo } from "node:net";
 import { delimiter, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
+import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 
 const START_MS_MAX = 10_000;
@@ -16,9 +17,20 @@ const STOP_MS_MAX = 10_000;
 /** The reason why a peer cannot be measured on this machine. */
 export class PeerAbsent extends Error {}
 
-export function findProgram(name: string): string {
+/** Where a program is, and how it runs, if that differs from Debian's package of the same name. */
+export interface ProgramOptions {
+  readonly folders?: readonly string[];
+  readonly debianPackage?: string;
+  readonly spawn?: Pick<SpawnOptions, "uid" | "gid" | "cwd" | "env">;
+}
+
+export function findProgram(name: string, options: ProgramOptions = {}): string {
   // Debian installs servers in a folder that is not on every user's PATH.
-  const folders = [...(process.env.PATH ?? "").split(delimiter), "/usr/sbin"];
+  const folders = [
+    ...(options.folders ?? []),
+    ...(process.env.PATH ?? "").split(delimiter),
+    "/usr/sbin",
+  ];
   for (const folder of folders) {
     try {
       accessSync(join(folder, name), constants.X_OK);
@@ -27,27 +39,39 @@ export function findProgram(name: string): string {
       // Try the next folder.
     }
   }
-  throw new PeerAbsent(`${name} is not installed (on Debian: apt-get install ${name})`);
+  const { debianPackage = name } = options;
+  throw new PeerAbsent(`${name} is not installed (on Debian: apt-get install ${debianPackage})`);
 }
 
 /**
  * A peer's Node client is not a dependency of this project. It is installed for the row, and
  * removed afterwards.
  */
+export async function installPackages(folder: string, packages: readonly string[]): Promise<void> {
+  const args = ["install", "--no-save", "--no-audit", "--no-fund", "--prefix", folder];
+  try {
+    await promisify(execFile)("npm", [...args, ...packages], { timeout: INSTALL_MS_MAX });
+  } catch (error) {
+    const reason = error instanceof Error ? error.message.split("\n", 2).join(": ") : String(error);
+    throw new PeerAbsent(`npm could not install ${packages.join(", ")}: ${reason}`);
+  }
+}
+
 export async function installClient(
   folder: string,
   name: string,
   version: string,
 ): Promise<unknown> {
-  const args = ["install", "--no-save", "--no-audit", "--no-fund", "--prefix", folder];
-  try {
-    await promisify(execFile)("npm", [...args, `${name}@${version}`], { timeout: INSTALL_MS_MAX });
-  } catch (error) {
-    const reason = error instanceof Error ? error.message.split("\n", 2).join(": ") : String(error);
-    throw new PeerAbsent(`the npm package ${name} could not be installed: ${reason}`);
-  }
+  await installPackages(folder, [`${name}@${version}`]);
   const require = createRequire(join(folder, "node_modules", "from-here.js"));
   return require(name) as unknown;
+}
+
+/** Loads a package of `installPackages`, also one that `require` cannot resolve. */
+export async function importInstalled(folder: string, name: string): Promise<unknown> {
+  const file = join(folder, `import-${name}.mjs`);
+  writeFileSync(file, `export * as exported from ${JSON.stringify(name)};\n`);
+  return ((await import(pathToFileURL(file).href)) as { exported: unknown }).exported;
 }
 
 /** A process that is asked to end, and killed if it does not, when it is disposed of. */
@@ -56,8 +80,12 @@ export interface Launched extends AsyncDisposable {
   readonly hasEnded: boolean;
 }
 
-export async function launch(path: string, args: readonly string[]): Promise<Launched> {
-  const child = spawn(path, [...args], { stdio: "ignore" });
+export async function launch(
+  path: string,
+  args: readonly string[],
+  options: ProgramOptions["spawn"] = {},
+): Promise<Launched> {
+  const child = spawn(path, [...args], { stdio: "ignore", ...options });
   await once(child, "spawn");
   return {
     pid: child.pid ?? 0,
@@ -69,6 +97,7 @@ export async function launch(path: string, args: readonly string[]): Promise<Lau
 }
 
 export interface Program extends AsyncDisposable {
+  readonly pid: number;
   readonly port: number;
 }
 
@@ -76,10 +105,11 @@ export interface Program extends AsyncDisposable {
 export async function startProgram(
   name: string,
   argsFor: (port: number) => readonly string[],
+  options: ProgramOptions = {},
 ): Promise<Program> {
-  const path = findProgram(name);
+  const path = findProgram(name, options);
   const port = await freePort();
-  const program = await launch(path, argsFor(port));
+  const program = await launch(path, argsFor(port), options.spawn);
   const endMs = performance.now() + START_MS_MAX;
   while (!(await accepts(port))) {
     if (program.hasEnded || performance.now() > endMs) {
@@ -88,7 +118,7 @@ export async function startProgram(
     }
     await sleep(50);
   }
-  return { port, [Symbol.asyncDispose]: () => program[Symbol.asyncDispose]() };
+  return { pid: program.pid, port, [Symbol.asyncDispose]: () => program[Symbol.asyncDispose]() };
 }
 
 async function stop(child: ChildProcess): Promise<void> {

@@ -1,6 +1,6 @@
 import type { Peer } from "./peer.ts";
 import { pooled } from "./peer.ts";
-import { installClient, startProgram } from "./programs.ts";
+import { installClient, type Program, startProgram } from "./programs.ts";
 
 /** The used part of the package `redis`. */
 interface Redis {
@@ -20,12 +20,17 @@ interface Stream {
 const KEY = "records";
 const READ_MESSAGES = 1_000;
 
-/** Redis Streams, with every command in the append-only file and fsynced before it is answered. */
-export async function startRedis(folder: string): Promise<Peer> {
-  const server = await startProgram("redis-server", (port) => [
+/** Redis, with every command in the append-only file and fsynced before it is answered. */
+export function startRedisServer(folder: string): Promise<Program> {
+  return startProgram("redis-server", (port) => [
     ...["--bind", "127.0.0.1", "--port", String(port), "--dir", folder],
     ...["--appendonly", "yes", "--appendfsync", "always", "--save", ""],
   ]);
+}
+
+/** Redis Streams. */
+export async function startRedis(folder: string): Promise<Peer> {
+  const server = await startRedisServer(folder);
   try {
     const redis = (await installClient(folder, "redis", "4")) as Redis;
     const client = redis.createClient({ url: `redis://127.0.0.1:${server.port}` });

@@ -1,6 +1,7 @@
 import { fork } from "node:child_process";
 import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
+import { execPath } from "node:process";
 import { fileURLToPath } from "node:url";
 import { profilingFlags } from "../runner/profiling.ts";
 import { cpuSeconds } from "../support/processes.ts";
@@ -42,10 +43,15 @@ export class Child implements AsyncDisposable {
     });
   }
 
-  /** Starts a file of this folder, given by its name without suffix. */
-  static async start(name: string, args: readonly string[] = []): Promise<Child> {
+  /** Starts a file of this folder, given by its name without suffix. `node` is another Node to run it. */
+  static async start(
+    name: string,
+    args: readonly string[] = [],
+    node: string = execPath,
+  ): Promise<Child> {
     const file = fileURLToPath(new URL(`./${name}.js`, import.meta.url));
     const process = fork(file, [...args], {
+      execPath: node,
       execArgv: profilingFlags(),
       serialization: "advanced",
     });

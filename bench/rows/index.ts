@@ -20,6 +20,9 @@ export type RowName =
   | "consume-batches"
   | "consume-stream"
   | "peers"
+  | "consumers"
+  | "consumers-latency"
+  | "consumers-keys"
   | "kafka"
   | "kafka-start"
   | "kafka-groups"
@@ -98,6 +101,21 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "NATS JetStream and Redis Streams, where they are installed",
     load: () => import("./server/peers.ts"),
     minutesMax: 8,
+  },
+  consumers: {
+    title: "a consumer with 10,000 keys, against pg-boss, groupmq and BullMQ",
+    load: () => import("./consumers/consumers.ts"),
+    minutesMax: 8,
+  },
+  "consumers-latency": {
+    title: "from an append to the handler of a consumer, against BullMQ",
+    load: () => import("./consumers/consumers-latency.ts"),
+    minutesMax: 4,
+  },
+  "consumers-keys": {
+    title: "a consumer beside 100 failing keys, with one key, and as a loop",
+    load: () => import("./consumers/consumers-keys.ts"),
+    minutesMax: 4,
   },
   kafka: {
     title: "Kafka's Java client, kcat and kafkajs, against Apache Kafka, where it was fetched",

@@ -1,16 +1,36 @@
 import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 
 let ticksPerSecond: number | undefined;
 
 /** The processor time of a process in seconds, in user and kernel mode, for all threads. */
 export function cpuSeconds(pid: number): number {
+  return secondsOf(statusFields(pid).slice(11, 13));
+}
+
+/** The same with the processes that it has started, also those that have ended. */
+export function familyCpuSeconds(pid: number): number {
+  let seconds = 0;
+  for (const other of readdirSync("/proc").map(Number).filter(Number.isInteger)) {
+    try {
+      const fields = statusFields(other);
+      if (other === pid || Number(fields[1]) === pid) seconds += secondsOf(fields.slice(11, 15));
+    } catch {
+      // The process has just ended.
+    }
+  }
+  return seconds;
+}
+
+/** The fields of proc_pid_stat(5) after the name, which is in parentheses and may contain any characters. */
+function statusFields(pid: number): string[] {
   const stat = readFileSync(`/proc/${pid}/stat`, "latin1");
-  // The name in parentheses may contain any characters. The fields after it are numbers.
-  const fields = stat.slice(stat.lastIndexOf(")") + 2).split(" ");
-  const [user, system] = [Number(fields[11]), Number(fields[12])];
+  return stat.slice(stat.lastIndexOf(")") + 2).split(" ");
+}
+
+function secondsOf(ticks: readonly string[]): number {
   ticksPerSecond ??= Number(execFileSync("getconf", ["CLK_TCK"], { encoding: "latin1" }));
-  return (user + system) / ticksPerSecond;
+  return ticks.reduce((sum, each) => sum + Number(each), 0) / ticksPerSecond;
 }
 
 /** The resident memory of a process in MB. */

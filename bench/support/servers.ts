@@ -14,6 +14,10 @@ class ServerProcess implements AsyncDisposable {
     this.address = address;
   }
 
+  get pid(): number {
+    return this.child.pid;
+  }
+
   get cpuSeconds(): number {
     return this.child.cpuSeconds;
   }

@@ -27,15 +27,25 @@ export class Usage {
 
   /** Runs the work with this number of records. Returns the records per second. */
   async rate(records: number, work: () => Promise<unknown>): Promise<number> {
+    let seconds = 0;
+    await this.add(async () => {
+      const startMs = performance.now();
+      await work();
+      seconds = (performance.now() - startMs) / 1000;
+      return { records };
+    });
+    return records / seconds;
+  }
+
+  /** Runs work that counts its records itself. */
+  async add<T extends { readonly records: number }>(work: () => Promise<T>): Promise<T> {
     const client = this.#client.cpuSeconds;
     const server = this.#server.cpuSeconds;
-    const startMs = performance.now();
-    await work();
-    const seconds = (performance.now() - startMs) / 1000;
+    const done = await work();
     this.#clientSeconds += this.#client.cpuSeconds - client;
     this.#serverSeconds += this.#server.cpuSeconds - server;
-    this.#records += records;
-    return records / seconds;
+    this.#records += done.records;
+    return done;
   }
 
   /** The processor time per record of the client and the server. */

@@ -1,0 +1,148 @@
+/** The loads for a queue. They run in the process of its client, and their handlers do nothing. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { paced } from "../../support/pace.ts";
+import type { Job, Queue, WorkOptions } from "./queue.ts";
+
+export const KEYS = 10_000;
+export const CONCURRENCY = 64;
+
+export interface Backlog {
+  readonly records: number;
+  readonly keys: number;
+}
+
+export interface Drain extends WorkOptions {
+  /** The worker stops after this time, or at the end of the backlog. */
+  readonly seconds: number;
+}
+
+export interface Drained {
+  readonly records: number;
+  /** From the first handler to the acknowledgement of the last result. */
+  readonly perSecond: number;
+  /** The jobs that came after a later one of their key, or twice. */
+  readonly misordered: number;
+}
+
+export interface Stream {
+  readonly perSecond: number;
+  readonly seconds: number;
+  /** Every tenth job has one of so many further keys, and is not timed. */
+  readonly sideKeys?: { readonly count: number; readonly areFailing: boolean };
+}
+
+const PADDING = "x".repeat(58);
+const FILL_JOBS = 1_000;
+const SIDE_KEY = "side-";
+/** For a new worker to connect, and to retry what is due. */
+const WORKER_START_MS = 200;
+const DELIVERY_MS_MAX = 20_000;
+
+export class Loads {
+  readonly #queue: Queue;
+  readonly #latest = new Map<string, number>();
+  #published = 0;
+  #finished = 0;
+
+  constructor(queue: Queue) {
+    this.#queue = queue;
+  }
+
+  /** Replaces the jobs that were finished, so that each round begins with the same backlog. */
+  async fill({ records, keys }: Backlog): Promise<void> {
+    for (let missing = records + this.#finished - this.#published; missing > 0;) {
+      const length = Math.min(missing, FILL_JOBS);
+      await this.#queue.fill(
+        Array.from({ length }, () => this.#nextJob(`key-${this.#published % keys}`)),
+      );
+      missing -= length;
+    }
+    await this.#queue.filled?.();
+  }
+
+  async drain(options: Drain): Promise<Drained> {
+    let [records, misordered, startMs] = [0, 0, NaN];
+    const [begun, ended] = [new Milestone(), new Milestone()];
+    const stop = await this.#queue.work(({ key, number }) => {
+      if (records++ === 0) {
+        startMs = performance.now();
+        begun.reach();
+      }
+      if (number <= (this.#latest.get(key) ?? -1)) misordered += 1;
+      else this.#latest.set(key, number);
+      if (++this.#finished === this.#published) ended.reach();
+    }, options);
+    if (!(await begun.within(DELIVERY_MS_MAX))) throw new Error("the worker gets no jobs");
+    await ended.within(options.seconds * 1000);
+    const endMs = await stop();
+    return { records, misordered, perSecond: (records * 1000) / (endMs - startMs) };
+  }
+
+  /** Publishes one job after the other, so that client and server have compiled their code. */
+  async warmUp(seconds: number): Promise<void> {
+    await this.#timed(false, async (publish) => {
+      const endMs = performance.now() + seconds * 1000;
+      while (performance.now() < endMs) await publish(`key-${this.#published % KEYS}`);
+    });
+  }
+
+  /** For each job, the milliseconds from the call that publishes it to the start of its handler. */
+  stream({ perSecond, seconds, sideKeys }: Stream): Promise<number[]> {
+    return this.#timed(sideKeys?.areFailing === true, async (publish) => {
+      const calls: Promise<unknown>[] = [];
+      await paced(perSecond, seconds, (n) => {
+        const isSide = sideKeys !== undefined && n % 10 === 0;
+        const key = isSide
+          ? `${SIDE_KEY}${(n / 10) % sideKeys.count}`
+          : `key-${this.#published % KEYS}`;
+        calls.push(publish(key));
+      });
+      await Promise.all(calls);
+    });
+  }
+
+  async #timed(
+    sideKeysFail: boolean,
+    publishAll: (publish: (key: string) => Promise<unknown>) => Promise<void>,
+  ): Promise<number[]> {
+    const sentAtMs = new Map<number, number>();
+    const times: number[] = [];
+    const delivered = new Milestone();
+    let isPublished = false;
+    const handle = ({ key, number }: Job): void => {
+      if (sideKeysFail && key.startsWith(SIDE_KEY)) throw new Error("this key always fails");
+      const atMs = sentAtMs.get(number);
+      if (atMs === undefined) return;
+      times.push(performance.now() - atMs);
+      sentAtMs.delete(number);
+      if (isPublished && sentAtMs.size === 0) delivered.reach();
+    };
+    const stop = await this.#queue.work(handle, { concurrency: CONCURRENCY });
+    await sleep(WORKER_START_MS);
+    await publishAll((key) => {
+      const job = this.#nextJob(key);
+      if (!key.startsWith(SIDE_KEY)) sentAtMs.set(job.number, performance.now());
+      return this.#queue.publish(job);
+    });
+    isPublished = true;
+    if (sentAtMs.size > 0 && !(await delivered.within(DELIVERY_MS_MAX))) {
+      throw new Error(`${sentAtMs.size} jobs have not reached the handler`);
+    }
+    await stop();
+    return times;
+  }
+
+  #nextJob(key: string): Job {
+    return { key, number: this.#published++, padding: PADDING };
+  }
+}
+
+class Milestone {
+  reach!: () => void;
+  readonly #reached = new Promise<boolean>((resolve) => (this.reach = () => resolve(true)));
+
+  /** Resolves with whether it is reached in this time. */
+  within(ms: number): Promise<boolean> {
+    return Promise.race([this.#reached, sleep(ms, false)]);
+  }
+}

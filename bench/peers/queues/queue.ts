@@ -1,0 +1,37 @@
+/** A record for a handler. As JSON, it has about 100 bytes. */
+export interface Job {
+  readonly key: string;
+  /** Increases in the order of publication. */
+  readonly number: number;
+  readonly padding: string;
+}
+
+export interface WorkOptions {
+  /** The most handlers at once. */
+  readonly concurrency: number;
+  /** For proglog: a `for await` loop in place of `run`. */
+  readonly isLoop?: boolean | undefined;
+}
+
+/** Ends a worker. Resolves with the `performance.now()` at which its last result was acknowledged. */
+export type StopWorker = () => Promise<number>;
+
+/** A durable queue of jobs, used through its own client for Node. */
+export interface Queue {
+  /** Appends jobs in the fastest way. */
+  fill(jobs: readonly Job[]): Promise<unknown>;
+  /** Prepares the server for a backlog that `fill` has made. */
+  filled?(): Promise<unknown>;
+  publish(job: Job): Promise<unknown>;
+  /** Starts a worker. A job is finished when `handle` returns. */
+  work(handle: (job: Job) => void, options: WorkOptions): Promise<StopWorker>;
+}
+
+/** The server of a queue, which is on 127.0.0.1. */
+export interface QueuePlace {
+  readonly port: number;
+  /** The folder in which the client's packages are installed. */
+  readonly folder: string;
+}
+
+export const HOST = "127.0.0.1";

@@ -1,0 +1,26 @@
+import { argv } from "node:process";
+import { Loads } from "../peers/queues/loads.ts";
+import type { Backlog, Drain, Stream } from "../peers/queues/loads.ts";
+import type { QueuePlace } from "../peers/queues/queue.ts";
+import { type SystemName, SYSTEMS } from "../peers/queues/systems.ts";
+import { answerParent } from "./answer-parent.ts";
+
+/** The producer and the worker of one system. Each call names a queue, which its first call creates. */
+const [system, place] = [argv[2] as SystemName, JSON.parse(argv[3] ?? "{}") as QueuePlace];
+const queues = new Map<string, Loads>();
+
+async function on(name: string): Promise<Loads> {
+  const loads = queues.get(name) ?? new Loads(await SYSTEMS[system].open(place, name));
+  queues.set(name, loads);
+  return loads;
+}
+
+answerParent(
+  {
+    fill: async ([name, backlog]: [string, Backlog]) => (await on(name)).fill(backlog),
+    drain: async ([name, drain]: [string, Drain]) => (await on(name)).drain(drain),
+    warmUp: async ([name, seconds]: [string, number]) => (await on(name)).warmUp(seconds),
+    stream: async ([name, stream]: [string, Stream]) => (await on(name)).stream(stream),
+  },
+  () => Promise.resolve(),
+);
