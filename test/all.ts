@@ -77,6 +77,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/memory",
       "/fsync.",
       "/chaos.",
+      "/consumers-chaos.",
       "/kafka-groups.",
       "/partitions.",
       "/attacks.",

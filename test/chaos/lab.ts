@@ -3,10 +3,9 @@ import { join } from "node:path";
 import { ClusterClient, connect } from "../../src/client/index.ts";
 import type { Client } from "../../src/client/index.ts";
 import { clockEnvironment, setClock } from "./clocks.ts";
-import { commandExists } from "../support/require.ts";
 import { Disks } from "./disks.ts";
-import { Server } from "./server.ts";
-import type { Ending } from "./server.ts";
+import { Program } from "./program.ts";
+import type { Ending } from "./program.ts";
 import { makeWires } from "./wires.ts";
 import type { Host, Wires } from "./wires.ts";
 
@@ -17,7 +16,7 @@ export interface Place {
   readonly host: Host;
   readonly dataDir: string;
   readonly clockFile: string;
-  server: Server | undefined;
+  server: Program | undefined;
   /** The fault that has reserved the server. */
   holder: string | undefined;
   /** The ways in which the process may end now without being stopped by the test. */
@@ -34,18 +33,18 @@ export interface LabOptions {
   /** The command line's `main.js`, in `dist/` or in a copy with a planted bug. */
   readonly main: string;
   readonly wires?: Wires["kind"] | undefined;
+  /** The number of hosts for other programs. They follow those of the places in `wires.hosts`. */
+  readonly guests?: number;
+  /** Default: small segments, so that there are many to damage, delete and copy. */
+  readonly segmentBytes?: string;
 }
 
 /** `AAECAwQF…`: gossip outside of loopback is always encrypted. */
 const GOSSIP_KEY = Buffer.from(Array.from({ length: 32 }, (_, i) => i)).toString("base64");
-/** Small segments, so that there are many to damage, delete and copy. */
-const FLAGS = ["--segment-bytes", "16KiB", "--insecure", "--log-level", "info"] as const;
+const FLAGS = ["--insecure", "--log-level", "info"] as const;
 const LOG_FORMAT = ["--log-format", "json", "--gossip-key", GOSSIP_KEY] as const;
 
 const OPERATOR_TIMEOUT_MS = 5_000;
-
-/** The server's process ends with this one, however this one ends. */
-const WITH_US = ["setpriv", "--pdeathsig", "KILL"];
 
 /**
  * The servers with their network and disks. It records what happens to them, and starts no faults
@@ -60,16 +59,17 @@ export class Lab {
   readonly surprises: string[] = [];
   readonly #main: string;
   readonly #folder: string;
-  readonly #withUs = commandExists("setpriv") ? WITH_US : [];
+  readonly #segmentBytes: string;
   #isClosing = false;
 
   private constructor(options: LabOptions, wires: Wires, disks: Disks) {
     this.replicas = options.replicas;
     this.#main = options.main;
     this.#folder = options.folder;
+    this.#segmentBytes = options.segmentBytes ?? "16KiB";
     this.wires = wires;
     this.disks = disks;
-    this.places = wires.hosts.map((host, at) => {
+    this.places = wires.hosts.slice(0, options.replicas + 1).map((host, at) => {
       const clockFile = join(options.folder, `clock-${at}`);
       setClock(clockFile, 0);
       const dataDir = join(disks.folders[at] ?? "", "data");
@@ -80,7 +80,7 @@ export class Lab {
 
   static async open(options: LabOptions): Promise<Lab> {
     mkdirSync(options.folder, { recursive: true });
-    const wires = await makeWires(options.replicas + 1, options.wires);
+    const wires = await makeWires(options.replicas + 1 + (options.guests ?? 0), options.wires);
     return new Lab(options, wires, new Disks(options.folder, options.replicas + 1));
   }
 
@@ -131,10 +131,10 @@ export class Lab {
     flags.push("--start-join-addrs", seeds.join(","));
     // The initial servers always start with the same flags, even without data.
     if (at < this.replicas) flags.push("--bootstrap-expect", String(this.replicas));
-    const server = new Server({
+    const server = new Program({
       main: this.#main,
-      flags,
-      under: [...host.under, ...this.#withUs],
+      args: ["agent", "--segment-bytes", this.#segmentBytes, ...flags],
+      under: host.under,
       env: clockEnvironment(clockFile),
       logFile: join(this.#folder, `${name}.log`),
     });
@@ -187,13 +187,13 @@ export class Lab {
     await this.wires.close();
   }
 
-  #ended(place: Place, server: Server, how: Ending): void {
+  #ended(place: Place, server: Program, how: Ending): void {
     if (place.server !== server || this.#isClosing) return;
     place.server = undefined;
     if (!place.mayEnd.includes(how)) this.#surprise(place, server, how);
   }
 
-  #surprise({ name }: Place, server: Server, how: Ending | undefined): void {
+  #surprise({ name }: Place, server: Program, how: Ending | undefined): void {
     this.surprises.push(`${name} ended unexpectedly (${how ?? "?"}): ${server.lastWords()}`);
   }
 }

@@ -23,6 +23,8 @@ export interface NemesisOptions extends Omit<StageDeps, "random"> {
   readonly seed: number;
   /** Kinds of faults. Default: all that this machine supports. */
   readonly only?: readonly string[] | undefined;
+  /** Faults besides those of the servers. */
+  readonly more?: readonly Fault[];
 }
 
 /** Causes faults in an order that depends on the seed, until the end of the run. */
@@ -35,11 +37,11 @@ export class Nemesis {
   readonly #atlas: Atlas;
 
   constructor(options: NemesisOptions) {
-    const { lab, watch, only } = options;
+    const { lab, watch, only, more = [] } = options;
     this.#options = options;
     this.#atlas = new Atlas(lab, watch);
     const disk = diskFaults(this.#atlas);
-    const all = [...NETWORK_FAULTS, ...PROCESS_FAULTS, ...disk, ...MEMBER_FAULTS];
+    const all = [...NETWORK_FAULTS, ...PROCESS_FAULTS, ...disk, ...MEMBER_FAULTS, ...more];
     const unknown = only?.find((kind) => !all.some((fault) => fault.kind === kind));
     if (unknown !== undefined) throw new Error(`there is no fault "${unknown}"`);
     const chosen = all.filter(({ kind }) => only?.includes(kind) ?? true);

@@ -36,7 +36,7 @@ export interface RunOptions {
 }
 
 /** The compiled servers, which start twice as fast as from the sources. */
-const MAIN = join(root, "dist", "cli", "main.js");
+export const MAIN: string = join(root, "dist", "cli", "main.js");
 const FORMED_PATIENCE_MS = 120_000;
 const WRITERS_PATIENCE_MS = 90_000;
 const PROGRESS_MS = 10_000;
@@ -132,7 +132,7 @@ async function storm(lab: Lab, options: RunOptions): Promise<Outcome> {
 }
 
 /** Resolves when all servers are voters and there is a leader. */
-async function formed(lab: Lab, watch: Watch): Promise<void> {
+export async function formed(lab: Lab, watch: Watch): Promise<void> {
   const late = AbortSignal.timeout(FORMED_PATIENCE_MS);
   while (!lab.core.every(({ at }) => watch.hasCaughtUp(at, 0))) {
     if (late.aborted) throw new Error(`no cluster after ${FORMED_PATIENCE_MS / 1_000} s`);
@@ -176,7 +176,7 @@ function commandOf({ minutes, seed, replicas, bug, only, wires }: RunOptions): s
   return `npm run chaos -- --minutes ${minutes} --seed ${seed} --replicas ${replicas}${faults}${network}${planted}`;
 }
 
-function countsOf(kinds: readonly string[]): Record<string, number> {
+export function countsOf(kinds: readonly string[]): Record<string, number> {
   const counts: Record<string, number> = {};
   for (const kind of kinds.toSorted()) counts[kind] = (counts[kind] ?? 0) + 1;
   return counts;

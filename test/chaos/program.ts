@@ -3,36 +3,36 @@ import type { ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { closeSync, openSync, readFileSync } from "node:fs";
 import { cleanEnvironment } from "../support/program.ts";
+import { commandExists } from "../support/require.ts";
 
-export interface ServerOptions {
-  /** The command line's `main.js`. */
+export interface ProgramOptions {
+  /** The file that Node runs. */
   readonly main: string;
-  readonly flags: readonly string[];
-  /** A program with arguments that replaces itself with the server. */
+  readonly args: readonly string[];
+  /** A program with arguments that replaces itself with Node. */
   readonly under: readonly string[];
   readonly env: Readonly<Record<string, string>>;
-  /** The server's output is appended to this file. */
+  /** Its standard error is appended to this file. */
   readonly logFile: string;
 }
 
 /** An exit code, or the signal that ended the process. */
 export type Ending = number | NodeJS.Signals;
 
-/**
- * `proglog agent` in its own process. It counts as running from the start, whether it is ready or
- * not.
- */
-export class Server {
+/** The process ends with this one, however this one ends. */
+const WITH_US = commandExists("setpriv") ? ["setpriv", "--pdeathsig", "KILL"] : [];
+
+/** A server or a worker in its own process. It counts as running from the start, ready or not. */
+export class Program {
   readonly ended: Promise<Ending>;
   readonly #child: ChildProcess;
   readonly #logFile: string;
 
-  constructor({ main, flags, under, env, logFile }: ServerOptions) {
-    const words = [...under, process.execPath, main, "agent", ...flags];
-    const [program = "", ...args] = words;
+  constructor({ main, args, under, env, logFile }: ProgramOptions) {
+    const [program = "", ...words] = [...under, ...WITH_US, process.execPath, main, ...args];
     const file = openSync(logFile, "a");
     this.#logFile = logFile;
-    this.#child = spawn(program, args, {
+    this.#child = spawn(program, words, {
       env: cleanEnvironment(env),
       stdio: ["ignore", "ignore", file],
     });

@@ -1,0 +1,33 @@
+// One worker of the built package: `worker.mjs SETTINGS`, with the JSON of `WorkerSettings` (workers.ts).
+// It is JavaScript so that a restart needs no compiler. `notes.ts` describes what it writes.
+import { openSync, writeSync } from "node:fs";
+import process from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { connect } from "proglog";
+
+const { worker, address, notesFile, topic, group, outputs, options } = JSON.parse(process.argv[2]);
+const file = openSync(notesFile, "a");
+const note = (fields) => writeSync(file, `${JSON.stringify({ atMs: Date.now(), ...fields })}\n`);
+let calls = 0;
+
+async function handle(record) {
+  const { key, number, workMs, fails } = record.json();
+  const call = `${worker}/${calls++}`;
+  note({ kind: "start", worker, call, key, number });
+  record.signal.addEventListener("abort", () => note({ kind: "abort", worker, call }));
+  // Also before a failure, which must append nothing.
+  record.produce(outputs, { key, value: JSON.stringify({ key, number, call }) });
+  // It ignores the signal, as a careless handler does.
+  await sleep(workMs);
+  const throws = fails === "always" || (fails === "once" && record.attempt === 1);
+  note({ kind: throws ? "throw" : "return", worker, call });
+  if (throws) throw new Error("a planned failure");
+}
+
+const client = connect(address);
+const consumer = client.topic(topic).consumer(group, options);
+process.once("SIGTERM", () => void consumer.close());
+await consumer.run(handle, {
+  onError: (error) => process.stderr.write(`${new Date().toISOString()} ${error}\n`),
+});
+await client.close();
