@@ -26,6 +26,7 @@ test("the last attempt makes a dead letter, which keeps its origin through a red
     await rig.work({ results, settings: { attempts: 1 } });
     await rig.report(resultOf(await rig.leaseOne(POLL)));
     assert.deepEqual([rig.summary.lagRecords, rig.summary.deadRecords], [0, 1]);
+    assert.equal(rig.loggedRecords, 1);
 
     assert.equal(await rig.consumers.table?.redrive(KEY), 1);
     await rig.failOver();

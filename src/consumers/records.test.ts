@@ -56,6 +56,7 @@ test("erased records are skipped and counted, also from the cache; an empty one 
     assert.deepEqual(offsets.sort(), [2, 5]);
     assert.deepEqual([rig.summary.skippedRecords, rig.counts["skipped"]], [2, 2]);
     assert.ok(rig.events.includes("consumer.records-skipped"));
+    assert.equal(rig.loggedRecords, 2);
   }));
 
 test("retention does not wait, and the group counts what it has missed", () =>

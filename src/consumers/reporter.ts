@@ -39,11 +39,11 @@ export class Reporter {
         observer.log("warn", "consumer.leases-expired", { group, topic, leases: expired });
       }
       if (dead > 0) {
-        const fields = { group, topic, records: dead, deadTopic: deadTopicOf(of) };
+        const fields = { group, topic, record_count: dead, deadTopic: deadTopicOf(of) };
         observer.log("warn", "consumer.dead-letters-written", fields);
       }
       if (skipped > 0) {
-        observer.log("warn", "consumer.records-skipped", { group, topic, records: skipped });
+        observer.log("warn", "consumer.records-skipped", { group, topic, record_count: skipped });
       }
       if (held !== undefined) {
         observer.log("error", "consumer.record-held", { group, topic, reason: held });

@@ -36,6 +36,8 @@ export class Rig {
   readonly clock: FakeClock = new FakeClock();
   readonly meter: Meter = new Meter();
   readonly events: string[] = [];
+  /** The sum of their `record_count`. The logger would hide a field with the name `records`. */
+  loggedRecords = 0;
   /** `consumer_records_total` by outcome. */
   readonly counts: Record<string, number> = {};
   consumers: Consumers;
@@ -61,7 +63,10 @@ export class Rig {
       meter: this.meter,
       observer: {
         ...silentObserver,
-        log: (_level, event) => void this.events.push(event),
+        log: (_level, event, { record_count: count = 0 } = {}) => {
+          this.events.push(event);
+          this.loggedRecords += Number(count);
+        },
         count: (_name, by = 1, { outcome = "" } = {}) => {
           this.counts[outcome] = (this.counts[outcome] ?? 0) + by;
         },
