@@ -16,6 +16,8 @@ import { inPairs } from "../../support/statistics.ts";
 import { GROUP_BYTES, valueOf } from "../../support/values.ts";
 
 const LOOPS = 64;
+/** V8 needs this many calls to compile their path. A short first round has too few. */
+const WARM_UP_CALLS = 5_000;
 
 /** The simplest call: `await client.produce()`. */
 async function run(context: RowContext): Promise<RowResult[]> {
@@ -41,6 +43,8 @@ async function oneLoop(context: RowContext, produce: Produce): Promise<RowResult
   const count = context.quick ? 1_000 : 4_000;
   await using echo = await EchoServer.start(context.directory);
   using toEcho = new Driver(echo.address);
+  await timesOf(WARM_UP_CALLS, produce);
+  await echoTimes(toEcho, WARM_UP_CALLS);
   const measured = await latencyRounds(
     pairsOf(context),
     () => timesOf(count, produce),
@@ -50,8 +54,9 @@ async function oneLoop(context: RowContext, produce: Produce): Promise<RowResult
     ],
   );
   const note =
-    `${count} calls a round, one after the other; the limit is fs.write + fs.fdatasync of ` +
-    `${GROUP_BYTES} bytes, plus one message there and back over a stream of grpc-js`;
+    `${count} calls a round, one after the other, after ${WARM_UP_CALLS} to warm up each side; ` +
+    `the limit is fs.write + fs.fdatasync of ${GROUP_BYTES} bytes, ` +
+    `plus one message there and back over a stream of grpc-js`;
   return latencyRows({ row: "client.produce(), 1 loop", note }, measured, {
     p50: { is: "<=", bound: 1.6 },
   });

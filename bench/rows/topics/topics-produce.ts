@@ -43,7 +43,8 @@ async function run(context: RowContext): Promise<RowResult[]> {
     await checkSpread("unary Produce", many.address, spread);
   }
 
-  const batching = batchingProducer(context.quick ? 200_000 : 1_000_000);
+  // With fewer records, V8 is still compiling the work for each batch after the round that warms up.
+  const batching = batchingProducer(context.quick ? 600_000 : 1_000_000);
   results.push(await compare(batching));
   if (context.check) {
     const from = 1 + totalOf(unary) / TOPICS;
