@@ -112,11 +112,10 @@ export class ProtoReader {
   text(): string {
     const start = this.#enter();
     if (start === this.#at) return "";
-    return Buffer.from(
-      this.#bytes.buffer,
-      this.#bytes.byteOffset + start,
-      this.#at - start,
-    ).toString("utf8");
+    const bytes = this.#bytes;
+    // A view takes as long as a short text.
+    if (Buffer.isBuffer(bytes)) return bytes.toString("utf8", start, this.#at);
+    return Buffer.from(bytes.buffer, bytes.byteOffset + start, this.#at - start).toString("utf8");
   }
 
   /** A reader for an embedded message. */
