@@ -221,7 +221,10 @@ export class Leadership {
         leases.push(leaseOf(leased, await records.fetchLeased(leased)));
       return responseOf(leases.filter((lease) => lease.records.length > 0));
     };
-    return () => call.resolve(respond());
+    // `close` may have rejected the call, which would then ignore a promise and leave its error unhandled.
+    return () => {
+      respond().then(call.resolve, (caught: unknown) => call.reject(failureOf(caught)));
+    };
   }
 }
 
