@@ -1,6 +1,7 @@
 import { ProglogError, systemRandom, topicEpochOf, unknownTopic } from "../base/index.ts";
 import type { TopicState, WorkRequest, WorkResponse } from "../base/index.ts";
 import { inflateBatch } from "../compression/index.ts";
+import { LANE_LIMITS } from "../dispatch/index.ts";
 import { failureOf, processMeter } from "../service/index.ts";
 import type { ConsumerControl, ConsumerTable, WorkCaller } from "../service/index.ts";
 import { topicDeleted } from "./group-records.ts";
@@ -50,6 +51,7 @@ export class Consumers implements ConsumerControl {
       schedule: options.schedule ?? ((task) => void setImmediate(task)),
       inflate: options.inflate ?? inflateBatch,
       meter: options.meter ?? processMeter(),
+      laneLimits: options.laneLimits ?? LANE_LIMITS,
     };
     this.#unsubscribe = options.onLeaderChange(() => this.#follow());
     this.#follow();

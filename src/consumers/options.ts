@@ -1,4 +1,5 @@
 import type { Clock, Observer, Random } from "../base/index.ts";
+import type { LaneLimits } from "../dispatch/index.ts";
 import type { Meter, Topics } from "../service/index.ts";
 
 /** Like `inflateBatch` of `compression`. */
@@ -26,6 +27,8 @@ export interface ConsumersOptions {
   readonly inflate?: InflateBatch | undefined;
   /** Counts the cached records. Default: the meter of the process. */
   readonly meter?: Meter | undefined;
+  /** Default: `LANE_LIMITS`. */
+  readonly laneLimits?: LaneLimits | undefined;
 }
 
 /** The options with their defaults. */

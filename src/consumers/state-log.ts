@@ -34,7 +34,7 @@ export class StateLog {
     const { topics, clock } = this.#deps;
     await topics.readBarrier(signal);
     const stored = await this.#read(signal);
-    const dispatcher = new Dispatcher();
+    const dispatcher = new Dispatcher(this.#deps.laneLimits);
     const steps = dispatcher.restore(stored);
     for (;;) {
       signal.throwIfAborted();

@@ -8,7 +8,7 @@ import { resume } from "./offer.ts";
 import { Quota } from "./quota.ts";
 import { expire } from "./results.ts";
 import { Changes, Context, Group, Source } from "./state.ts";
-import type { Report } from "./state.ts";
+import type { LaneLimits, Report } from "./state.ts";
 import { DEAD_LETTERS } from "./values.ts";
 import type { GroupValue, LaneValue, StoredGroups } from "./values.ts";
 
@@ -30,12 +30,16 @@ export interface StateEntry {
  * the result of `takeEntry`. If that fails, it discards this object and reads the stored groups again.
  */
 export class Dispatcher {
-  readonly context: Context = new Context();
+  readonly context: Context;
   readonly groupQuota: Quota = new Quota(limits.consumerGroupsMax);
   readonly partitionQuota: Quota = new Quota(limits.consumerPartitionsMax);
   /** By name and topic. */
   readonly #groups = new Map<string, Map<string, Group>>();
   #lastId = 0;
+
+  constructor(laneLimits?: LaneLimits) {
+    this.context = new Context(laneLimits);
+  }
 
   get names(): Iterable<string> {
     return this.#groups.keys();
@@ -183,7 +187,8 @@ export class Dispatcher {
    * the first step are not needed when the entry of the last one is committed.
    */
   *rewrite(): Generator<void, void> {
-    const isFull = (): boolean => this.context.changes.bytes >= limits.rewriteStepBytes;
+    const isFull = (): boolean =>
+      this.context.changes.bytes >= this.context.limits.rewriteStepBytes;
     for (const group of [...this.all()]) {
       if (isFull()) yield;
       if (group.isDeleted) continue;

@@ -37,6 +37,8 @@ export {
   type Changes,
   type Group,
   type Lane,
+  LANE_LIMITS,
+  type LaneLimits,
   type Outcome,
   type Report,
   requestKey,

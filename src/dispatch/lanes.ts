@@ -14,7 +14,7 @@ export function laneKeyOf({ order }: Group, offset: number, hash: number): numbe
 
 export function hasRoomForLane({ laneCount, context, owner }: Group): boolean {
   if (laneCount < limits.groupLanesMin) return true;
-  return laneCount < limits.groupLanesMax && context.lanes.admits(owner, 1);
+  return laneCount < context.limits.groupLanesMax && context.lanes.admits(owner, 1);
 }
 
 /** A lane with one record. It has no place yet. */
@@ -67,7 +67,10 @@ export function remember(lane: Lane, offset: number): boolean {
     return true;
   }
   const { context } = lane.source.group;
-  if (lane.known >= limits.laneOffsetsMax || context.offsetsKept >= limits.lanesOffsetsMax) {
+  if (
+    lane.known >= context.limits.laneOffsetsMax ||
+    context.offsetsKept >= limits.lanesOffsetsMax
+  ) {
     return false;
   }
   (lane.later ??= new Deque()).push(offset);

@@ -236,8 +236,22 @@ export class Changes {
   }
 }
 
+/** The limits that the simulator lowers, so that a few records reach them. */
+export interface LaneLimits {
+  readonly laneOffsetsMax: number;
+  readonly groupLanesMax: number;
+  readonly rewriteStepBytes: number;
+}
+
+export const LANE_LIMITS: LaneLimits = {
+  laneOffsetsMax: limits.laneOffsetsMax,
+  groupLanesMax: limits.groupLanesMax,
+  rewriteStepBytes: limits.rewriteStepBytes,
+};
+
 /** What all groups share. */
 export class Context {
+  readonly limits: LaneLimits;
   /** The monotonic time, for timers, and the time since 1970, for what is stored. */
   nowMs = 0;
   wallMs = 0;
@@ -250,6 +264,10 @@ export class Context {
   readonly lanes: Quota = new Quota(limits.lanesMax);
   /** The offsets in `later` of all lanes. */
   offsetsKept = 0;
+
+  constructor(laneLimits: LaneLimits = LANE_LIMITS) {
+    this.limits = laneLimits;
+  }
 }
 
 /** Identifies a call and its repetitions. */
