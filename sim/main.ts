@@ -3,13 +3,14 @@
  *
  *     npm run sim -- --seeds 1..200 --replicas 3,5        many short storms
  *     npm run sim -- --seeds 42 --replicas 3 --minutes 5  one longer storm
- *     npm run sim -- --subject core                       core, replica, cluster or groups; default: all
+ *     npm run sim -- --subject core                       one of the five subjects; default: all
  *     npm run sim -- --bug double-vote --seeds 1..100     with a planted bug
  *     npm run sim -- --list-bugs                          the names of the planted bugs
  *
  * The subject `cluster` runs `--replicas` whole servers, assembled as in the agent: they bootstrap
  * a cluster, add members and forward appends, and clients read from all of them. The subject `groups`
- * runs the coordinator of consumer groups, above a model of the replicated log.
+ * runs the coordinator of Kafka's groups, and `consumers` runs workers and their leases, both above a
+ * model of the replicated log.
  *
  * Exits with status 1 if a rule was violated, and prints the command that repeats the run.
  */
@@ -134,6 +135,7 @@ async function main(): Promise<number> {
     acknowledged: 0,
     topicRecords: 0,
   };
+  const counts: Record<string, number> = {};
   let hashes = "";
   try {
     for (const options of plan(args)) {
@@ -145,6 +147,9 @@ async function main(): Promise<number> {
       total.appends += result.appends;
       total.acknowledged += result.acknowledged;
       total.topicRecords += result.topicRecords;
+      for (const [name, count] of Object.entries(result.counts ?? {})) {
+        counts[name] = (counts[name] ?? 0) + count;
+      }
       hashes += result.transcript;
       if (result.violations.length === 0) continue;
       printFailure(result, options, args);
@@ -166,6 +171,7 @@ async function main(): Promise<number> {
     appends: total.appends,
     acknowledged: total.acknowledged,
     topicRecords: total.topicRecords,
+    ...counts,
     cpuMinutes: round(cpuMinutes),
     hoursPerCpuMinute: round(simulatedHours / cpuMinutes),
   };

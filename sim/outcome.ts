@@ -1,10 +1,10 @@
 import type { Violation } from "./checkers/index.ts";
 
 /**
- * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, or the
- * coordinator of consumer groups.
+ * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, the
+ * coordinator of Kafka's groups, or consumers with their leases.
  */
-export type Subject = "core" | "replica" | "cluster" | "groups";
+export type Subject = "core" | "replica" | "cluster" | "groups" | "consumers";
 
 export interface RunOptions {
   readonly seed: number;
@@ -27,12 +27,14 @@ export interface RunResult {
   /** The last events, if a rule was violated. */
   readonly lastEvents: readonly string[];
   readonly events: number;
-  /** Of the subject `groups`: commits of offsets. */
+  /** Of the subject `groups`: commits of offsets. Of `consumers`: calls of workers. */
   readonly appends: number;
   readonly acknowledged: number;
   /** Acknowledged records in topics besides `default`; 0 in runs without topics. */
   readonly topicRecords: number;
   readonly leaders: number;
+  /** Further totals of the subject, by name. */
+  readonly counts?: Readonly<Record<string, number>>;
 }
 
 /** A violation for an error that was thrown. */

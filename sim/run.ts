@@ -5,7 +5,7 @@ import { runReplica } from "./replica/run.ts";
 
 export type { RunOptions, RunResult, Subject } from "./outcome.ts";
 
-export const SUBJECTS: readonly Subject[] = ["core", "replica", "cluster", "groups"];
+export const SUBJECTS: readonly Subject[] = ["core", "replica", "cluster", "groups", "consumers"];
 
 /** Runs one seed. */
 export async function run(options: RunOptions): Promise<RunResult> {
@@ -21,5 +21,9 @@ export async function run(options: RunOptions): Promise<RunResult> {
     }
     case "groups":
       return runGroups(options);
+    case "consumers": {
+      const { runConsumers } = await import("./consumers/run.ts");
+      return runConsumers(options);
+    }
   }
 }

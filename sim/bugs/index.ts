@@ -9,6 +9,7 @@
  * around it changes; a bug that nothing finds shows a gap in the faults or in the checkers.
  */
 import type { Bug, Mistake } from "./bug.ts";
+import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { CORE_BUGS } from "./core-bugs.ts";
 import { FOUND_BY } from "./found-by.ts";
 import { GROUP_BUGS } from "./group-bugs.ts";
@@ -26,6 +27,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...TOPIC_BUGS,
   ...SERVER_BUGS,
   ...GROUP_BUGS,
+  ...CONSUMER_BUGS,
 ];
 
 /** The bugs that have a finder. */

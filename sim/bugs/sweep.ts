@@ -1,6 +1,7 @@
 import type { Subject } from "../outcome.ts";
 import { SCENARIOS } from "../scenarios/index.ts";
 import type { Finder, Mistake } from "./bug.ts";
+import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { plant } from "./workshop.ts";
 
@@ -19,6 +20,7 @@ const SCRIPTS_AFTER_SECONDS = 10;
 function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: number } {
   // Servers cost several times as much as replicas, and reach more states in a short time.
   if (SERVER_BUGS.includes(bug)) return { subject: "cluster", minutes: 0.4 };
+  if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };
   if (bug.file.startsWith("src/groups")) return { subject: "groups", minutes: 1 };
   return { subject: bug.file.startsWith("src/raft") ? "core" : "replica", minutes: 1 };
 }

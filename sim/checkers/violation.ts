@@ -49,6 +49,8 @@
  * - T6: the next record of a producer is not refused because of its sequence.
  *
  * Consumer groups: C1 to C8, see `sim/groups/checker.ts`.
+ *
+ * Consumers: W1 to W6, see `sim/consumers/checker.ts`.
  */
 export interface Violation {
   /** A code of the list above, or `assertion` for an error that was thrown. */

@@ -7,6 +7,7 @@
  */
 import type { Violation } from "../checkers/index.ts";
 
+import type * as consumerScripts from "../consumers/former-leader.ts";
 import type * as serverScripts from "./cluster/servers.ts";
 import { damagedVoter, forgottenVote } from "./core/damaged-voter.ts";
 import { figure8 } from "./core/figure-8.ts";
@@ -130,6 +131,8 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "called-failed": () => onServers((scripts) => scripts.calledFailed()),
   "removed-comes-back": () => onServers((scripts) => scripts.removedComesBack()),
   "ex-leader-is-asked": () => onServers((scripts) => scripts.exLeaderIsAsked()),
+  "extension-by-former-leader": async () => (await ofConsumers()).extensionByFormerLeader(),
+  "late-expiry": async () => (await ofConsumers()).lateExpiry(),
 };
 
 // Loaded on demand: most scenarios do not need whole servers.
@@ -137,6 +140,10 @@ async function onServers(
   play: (scripts: typeof serverScripts) => Promise<readonly Violation[]>,
 ): Promise<readonly Violation[]> {
   return play(await import("./cluster/servers.ts"));
+}
+
+function ofConsumers(): Promise<typeof consumerScripts> {
+  return import("../consumers/former-leader.ts");
 }
 
 /** Plays a scenario and returns its violations. */

@@ -56,6 +56,8 @@ export const SIM_MAY_IMPORT: readonly string[] = [
   "raft",
   "gossip",
   "groups",
+  "dispatch",
+  "consumers",
   "replica",
   "membership",
   "transport",
@@ -72,7 +74,9 @@ export const SIM_ENTERS: ReadonlySet<string> = new Set([
   "src/agent/data-log.ts",
   "src/agent/cluster/forwarding.ts",
   "src/agent/dependencies.ts",
+  "src/agent/work/work-router.ts",
   "src/service/consume.ts",
+  "src/service/memory/meter.ts",
   "src/service/tails/tails.ts",
 ]);
 

@@ -1,0 +1,247 @@
+/**
+ * Judges one group from outside: by its handlers, the calls of its workers, and the committed records.
+ *
+ * - W1: a record starts only after the earlier ones of its lane were handled, are dead letters, or are
+ *   gone. In the order `key`, it does not start after a later one.
+ * - W2: a lane has at most one lease that a worker may consider valid.
+ * - W3: a record is finished once, with its output or its dead letter, and is not leased after that.
+ * - W4: a dead letter has a cause. A poison record ends few processes, and without other faults no
+ *   other record becomes a dead letter with it.
+ * - W5: all records finish once the faults have ended. An election alone lets no lease expire, and work
+ *   continues within 2 s. A late `done` counts.
+ * - W6: the stored state stays within its limits; see `state-checker.ts`.
+ */
+import type { ConsumerOrder, WorkRequest, WorkResponse } from "../../src/base/index.ts";
+
+/** Two expiries, and two probes. */
+const CRASHES_MAX = 4;
+/** In runs, the progress before a poison record begins the count again. */
+const RUN_CRASHES_MAX = 10;
+
+export interface GroupPlan {
+  readonly name: string;
+  readonly order: ConsumerOrder;
+  readonly attempts: number;
+  readonly leaseMs: number;
+}
+
+export interface Place {
+  readonly topic: string;
+  readonly partition: number;
+  readonly offset: number;
+}
+
+/** What the run promises beyond safety. */
+export interface Promises {
+  readonly hasOnlyPoison: boolean;
+  readonly hasNoExpiries: boolean;
+}
+
+/** A record or a dead letter, and what the group has done with it. */
+export class Item {
+  readonly name: string;
+  /** The value of the record. */
+  readonly id: number;
+  readonly lane: string;
+  readonly isLetter: boolean;
+  previous: Item | undefined;
+  /** The group must finish it. A dead letter is due after a redrive. */
+  isDue: boolean;
+  isGone = false;
+  isHandled = false;
+  needsOutput = false;
+  hasOutput = false;
+  isDead = false;
+  isRejected = false;
+  isSkipped = false;
+  /** A worker has ended a lease for it with another outcome than `done`. */
+  isGivenBack = false;
+  isOvertaken = false;
+  starts = 0;
+  failures = 0;
+  crashes = 0;
+  confirmedAtMs: number = Infinity;
+
+  constructor(name: string, id: number, lane: string, isLetter: boolean) {
+    this.name = name;
+    this.id = id;
+    this.lane = lane;
+    this.isLetter = isLetter;
+    this.isDue = !isLetter;
+  }
+
+  get isFinished(): boolean {
+    return this.isGone || this.isDead || (this.isHandled && this.hasOutput === this.needsOutput);
+  }
+}
+
+interface Held {
+  readonly items: readonly Item[];
+  readonly lastOffset: number;
+  readonly place: Place;
+  untilMs: number;
+  isEnded: boolean;
+}
+
+export class LeaseChecker {
+  readonly plan: GroupPlan;
+  readonly #promises: Promises;
+  readonly #report: (rule: string, message: string) => void;
+  readonly #items = new Map<string, Item>();
+  /** By id: the record, or its latest dead letter. */
+  readonly #latest = new Map<number, Item>();
+  readonly #lastOfLane = new Map<string, Item>();
+  readonly #unfinished = new Set<Item>();
+  readonly #leases = new Map<string, Held>();
+  readonly #leasesOfLane = new Map<string, Held[]>();
+  readonly #firstSentMs = new Map<string, number>();
+  readonly letters: Item[] = [];
+
+  constructor(plan: GroupPlan, promises: Promises, report: (rule: string, text: string) => void) {
+    this.plan = plan;
+    this.#promises = promises;
+    this.#report = (rule, text) => report(rule, `${plan.name} (order ${plan.order}): ${text}`);
+  }
+
+  /** A record that the group has yet to finish. */
+  get unfinished(): Item | undefined {
+    for (const item of this.#unfinished) {
+      if (item.isFinished) this.#unfinished.delete(item);
+      else if (item.isDue) return item;
+    }
+    return undefined;
+  }
+
+  at(place: Place): Item {
+    const item = this.#items.get(nameOf(place));
+    if (item === undefined) throw new Error(`${nameOf(place)} is not in the log`);
+    return item;
+  }
+
+  produced(place: Place, id: number, key: string | undefined, isLetter = false): Item {
+    const { order } = this.plan;
+    const name = nameOf(place);
+    const byKey = order === "key" ? key : undefined;
+    const lane = order === "partition" ? `${place.topic}/${place.partition}` : (byKey ?? name);
+    const item = new Item(name, id, lane, isLetter);
+    // Dead letters exclude the other records of their key, but have no order with them.
+    const queue = `${place.topic} ${lane}`;
+    item.previous = this.#lastOfLane.get(queue);
+    this.#lastOfLane.set(queue, item);
+    this.#items.set(name, item);
+    this.#latest.set(id, item);
+    this.#unfinished.add(item);
+    return item;
+  }
+
+  deadLetter(place: Place, id: number, key: string | undefined, error: string): void {
+    const item = this.#latest.get(id) as Item;
+    if (item.hasOutput) this.#report("W3", `${item.name} has an output and a dead letter`);
+    const mayExpire = item.crashes > 0 || !this.#promises.hasOnlyPoison;
+    const hasCause =
+      item.isSkipped ||
+      item.isRejected ||
+      item.failures >= this.plan.attempts ||
+      (error.startsWith("the lease expired") && mayExpire && this.plan.attempts < Infinity);
+    if (!hasCause) this.#report("W4", `${item.name} became a dead letter without cause: ${error}`);
+    item.isDead = true;
+    this.letters.push(this.produced(place, id, key, true));
+  }
+
+  /** `name` is that of the item whose handler made the output. */
+  output(name: string): void {
+    const item = this.#items.get(name) as Item;
+    if (item.hasOutput || item.isDead) this.#report("W3", `${name} was finished twice`);
+    item.hasOutput = true;
+  }
+
+  started(place: Place, id: number, attempt: number): Item {
+    const item = this.at(place);
+    item.starts += 1;
+    if (item.id !== id) this.#report("W1", `${item.name} was delivered with the value of ${id}`);
+    // A skip takes the lease from a worker that does not know it.
+    if (item.isOvertaken && this.plan.order === "key" && !item.isSkipped) {
+      this.#report("W1", `${item.name} started after a later record of its key`);
+    }
+    for (let each = item.previous; each?.isOvertaken === false; each = each.previous) {
+      each.isOvertaken = true;
+      if (each.isHandled || each.isDead || each.isGone) continue;
+      this.#report("W1", `${item.name} started before ${each.name} was handled`);
+    }
+    if (this.#promises.hasNoExpiries && attempt > 1 + item.failures) {
+      this.#report("W5", `a lease of ${item.name} expired, although its worker lives`);
+    }
+    return item;
+  }
+
+  crashed(item: Item): void {
+    item.crashes += 1;
+    const inRuns = this.#promises.hasOnlyPoison ? RUN_CRASHES_MAX : Infinity;
+    if (item.crashes > (this.plan.order === "partition" ? inRuns : CRASHES_MAX)) {
+      this.#report("W4", `${item.name} has ended ${item.crashes} processes`);
+    }
+  }
+
+  /** Each attempt of a call. */
+  sent({ requestId, results }: WorkRequest, nowMs: number): void {
+    if (this.#firstSentMs.has(requestId)) return;
+    this.#firstSentMs.set(requestId, nowMs);
+    for (const { lease, offset, outcome } of results) {
+      const held = this.#leases.get(lease) as Held;
+      if (outcome === "extend") continue;
+      if (outcome !== "done") this.#itemOf(held, offset).isGivenBack = true;
+      if (outcome !== "done" || offset === held.lastOffset) held.isEnded = true;
+    }
+  }
+
+  /** An answer that the worker has accepted, for the attempt that it sent at `sentMs`. */
+  answered(request: WorkRequest, response: WorkResponse, sentMs: number, nowMs: number): void {
+    const untilMs = (this.#firstSentMs.get(request.requestId) as number) + this.plan.leaseMs;
+    const refused = new Set(response.refused.map(({ lease }) => lease));
+    for (const { lease, offset, outcome } of request.results) {
+      const held = this.#leases.get(lease) as Held;
+      const item = this.#itemOf(held, offset);
+      if (refused.has(lease)) {
+        held.isEnded = true;
+        const isAlone = request.results.filter((each) => each.lease === lease).length === 1;
+        const mustCount = this.plan.order !== "partition" && !item.isGivenBack && !item.isSkipped;
+        if (outcome === "done" && isAlone && mustCount) {
+          this.#report("W5", `the done of ${item.name} was refused`);
+        }
+      } else if (outcome === "extend") this.#hold(held, untilMs, nowMs);
+      else if (outcome === "done") item.confirmedAtMs = Math.min(item.confirmedAtMs, nowMs);
+    }
+    for (const { lease, topic, partition, records } of response.leases) {
+      const items = records.map(({ offset }) => this.at({ topic, partition, offset }));
+      const finished = items.find(({ confirmedAtMs }) => confirmedAtMs < sentMs);
+      if (finished !== undefined) this.#report("W3", `${finished.name} was leased after its done`);
+      const lastOffset = records.at(-1)?.offset ?? 0;
+      const place = { topic, partition, offset: lastOffset };
+      const held = { items, lastOffset, place, untilMs, isEnded: false };
+      this.#leases.set(lease, held);
+      this.#hold(held, untilMs, nowMs);
+    }
+  }
+
+  #itemOf({ place: { topic, partition } }: Held, offset: number): Item {
+    return this.at({ topic, partition, offset });
+  }
+
+  #hold(held: Held, untilMs: number, nowMs: number): void {
+    const isValid = (each: Held): boolean =>
+      !each.isEnded && each.untilMs > nowMs && !each.items.some(({ isSkipped }) => isSkipped);
+    held.untilMs = untilMs;
+    if (!isValid(held)) return;
+    const { lane, name } = held.items[0] as Item;
+    const others = (this.#leasesOfLane.get(lane) ?? []).filter((each) => each !== held);
+    const other = others.find(isValid);
+    if (other !== undefined) {
+      this.#report("W2", `${name} and ${other.items[0]?.name} have valid leases in lane ${lane}`);
+    }
+    this.#leasesOfLane.set(lane, [held]);
+  }
+}
+
+function nameOf({ topic, partition, offset }: Place): string {
+  return `${topic}/${partition}/${offset}`;
+}

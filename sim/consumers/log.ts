@@ -1,0 +1,102 @@
+import {
+  batchEndOffset,
+  emptyBatch,
+  encodeBatch,
+  ProglogError,
+  stampBatch,
+} from "../../src/base/index.ts";
+import type { RecordInput, TargetedBatch, TopicState } from "../../src/base/index.ts";
+
+/** The committed batches of a partition. Removed ones stay, for servers that are behind. */
+export interface Partition {
+  readonly topic: string;
+  readonly topicId: number;
+  readonly partition: number;
+  readonly batches: Uint8Array[];
+  lowest: number;
+  end: number;
+  erasures: number;
+}
+
+export interface Topic extends TopicState {
+  readonly partitions: readonly Partition[];
+}
+
+export interface LogListener {
+  /** Each batch of an entry, after the whole entry is applied. */
+  appended(to: Partition, batch: Uint8Array): void;
+  /** Any change, after `appended`. */
+  changed(): void;
+}
+
+/** What the cluster has committed. An entry is applied as a whole or not at all. */
+export class CommittedLog {
+  readonly topics: Map<string, Topic> = new Map();
+  readonly listeners: LogListener[] = [];
+
+  create(name: string, partitionCount: number, settings: TopicState["settings"] = {}): void {
+    const id = this.topics.size + 2;
+    const partitions = Array.from({ length: partitionCount }, (_, partition): Partition => {
+      return { topic: name, topicId: id, partition, batches: [], lowest: 0, end: 0, erasures: 0 };
+    });
+    this.topics.set(name, { id, name, settings, partitionCount, partitions });
+    this.#changed();
+  }
+
+  partition(topic: string, partition = 0): Partition {
+    const found = this.topics.get(topic)?.partitions[partition];
+    if (found === undefined) throw new Error(`there is no partition ${partition} of ${topic}`);
+    return found;
+  }
+
+  /** Returns why the entry is rejected, if it is. Its topics must exist. */
+  commit(entry: readonly TargetedBatch[]): ProglogError | undefined {
+    const targets = entry.map(({ to, batch, expectedOffset }) => {
+      return { to: this.partition(to.topic, to.partition), batch: batch.slice(), expectedOffset };
+    });
+    if (targets.some(({ to, expectedOffset = to.end }) => expectedOffset !== to.end)) {
+      return new ProglogError("OFFSET_MISMATCH", "another offset is next", { notAppended: true });
+    }
+    for (const { to, batch } of targets) {
+      stampBatch(batch, to.end, 1);
+      to.batches.push(batch);
+      to.end = batchEndOffset(batch);
+    }
+    for (const { to, batch } of targets) {
+      for (const listener of this.listeners) listener.appended(to, batch);
+    }
+    this.#changed();
+    return undefined;
+  }
+
+  produce(topic: string, partition: number, records: readonly RecordInput[]): void {
+    this.commit([{ to: { topic, partition }, batch: encodeBatch(records, { nowMs: 1 }) }]);
+  }
+
+  removeBefore(from: Partition, offset: number): void {
+    from.lowest = Math.max(from.lowest, offset);
+    this.#changed();
+  }
+
+  /** Erases all records of the batch with this index. */
+  erase(from: Partition, index: number): void {
+    from.batches[index] = emptyBatch(from.batches[index] as Uint8Array);
+    from.erasures += 1;
+    this.#changed();
+  }
+
+  #changed(): void {
+    for (const listener of this.listeners) listener.changed();
+  }
+}
+
+/** The index of the batch with an offset. */
+export function batchAt({ batches }: Partition, offset: number): number {
+  let low = 0;
+  for (let high = batches.length; low < high;) {
+    const middle = (low + high) >>> 1;
+    if (batchEndOffset(batches[middle] as Uint8Array) <= offset) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}

@@ -1,0 +1,287 @@
+import { WorkRouter, type WorkRouterDeps } from "../../src/agent/work/work-router.ts";
+import {
+  CONSUMERS_TOPIC,
+  CONSUMERS_TOPIC_SETTINGS,
+  ProglogError,
+  silentObserver,
+} from "../../src/base/index.ts";
+import type { ConfigurationMember, TargetedBatch } from "../../src/base/index.ts";
+import { Consumers, type ConsumersOptions } from "../../src/consumers/index.ts";
+import { Meter } from "../../src/service/memory/meter.ts";
+import { Process } from "../world/index.ts";
+import type { Topic } from "./log.ts";
+import type { Stage } from "./stage.ts";
+import { PartitionView } from "./view.ts";
+
+type Topics = ConsumersOptions["topics"];
+type Calls = WorkRouterDeps["calls"];
+type Handler = Parameters<Calls["handle"]>[1];
+
+/** What a server knows of the others. */
+export interface Peers {
+  /** The server that can commit; undefined during an election. */
+  readonly leader: Server | undefined;
+  readonly servers: readonly Server[];
+}
+
+interface Proposal {
+  readonly entry: readonly TargetedBatch[];
+  readonly settle: (error: ProglogError | undefined) => void;
+}
+
+/** One life of a server: the real driver and the real forwarding, above a model of its replica. */
+export class Server {
+  readonly member: ConfigurationMember;
+  readonly process: Process;
+  readonly consumers: Consumers;
+  readonly router: WorkRouter;
+  /** The leader as this server knows it. A former leader names itself until it learns better. */
+  known: Server | undefined;
+  #term = 0;
+  readonly #stage: Stage;
+  readonly #peers: Peers;
+  readonly #topics = new Map<string, { state: Topic; views: PartitionView[] }>();
+  readonly #listeners = new Set<() => void>();
+  readonly #handlers = new Map<string, Handler>();
+  /** What ends the connections of running calls. */
+  readonly #resets = new Set<() => void>();
+  #proposals: Proposal[] = [];
+  #barriers: (() => void)[] = [];
+
+  constructor(stage: Stage, peers: Peers, replicaId: number) {
+    this.#stage = stage;
+    this.#peers = peers;
+    this.member = { replicaId, name: `s${replicaId}` };
+    this.process = new Process(stage.world, stage.random, stage.isRough ? stage.below(2_000) : 0);
+    this.process.begin();
+    const { clock } = this.process;
+    const onChange = (listener: () => void): (() => void) => {
+      this.#listeners.add(listener);
+      return () => void this.#listeners.delete(listener);
+    };
+    const topics = this.#topicsPort();
+    this.consumers = new Consumers({
+      topics,
+      deleteBefore: (offset) => this.#deleteBefore(offset),
+      onLeaderChange: onChange,
+      isKafkaGroup: () => Promise.resolve(false),
+      clock,
+      observer: silentObserver,
+      random: stage.random,
+      // A turn takes time, so that a loop of rounds cannot stop the clock.
+      schedule: (task) => void clock.after(0.05, task),
+      meter: new Meter(),
+      laneLimits: stage.laneLimits,
+    });
+    const known = (): Server | undefined => this.known;
+    const replica = {
+      get decides(): boolean {
+        return topics.isLeading;
+      },
+      get leader(): ConfigurationMember | undefined {
+        return known()?.member;
+      },
+      levelRefusal: () => undefined,
+      notLeader,
+      onChange,
+    };
+    this.router = new WorkRouter({
+      replica,
+      topics,
+      calls: {
+        call: (to, method, payload, options) => this.#callPeer(to, method, payload, options),
+        handle: (method, handler) => void this.#handlers.set(method, handler),
+      },
+      consumers: this.consumers,
+      appendDrain: { enter: () => undefined, leave: () => undefined },
+      olderServers: () => [],
+      clock,
+    });
+  }
+
+  /** Applies all that is committed. */
+  catchUp(): void {
+    for (const state of this.#stage.log.topics.values()) {
+      if (this.#topics.has(state.name)) continue;
+      const views = state.partitions.map((each) => {
+        return new PartitionView(this.#stage, this.process.clock, each);
+      });
+      this.#topics.set(state.name, { state, views });
+    }
+    for (const { views } of this.#topics.values()) for (const view of views) view.catchUp();
+  }
+
+  learn(leader: Server | undefined, term: number): void {
+    if (!this.process.isUp || term < this.#term) return;
+    this.known = leader;
+    this.#term = term;
+    this.catchUp();
+    this.#abandon();
+    for (const listener of [...this.#listeners]) listener();
+    // A barrier also succeeds on a follower.
+    for (const pass of this.#barriers.splice(0)) pass();
+  }
+
+  /** The next leader can have entries whose commit this one does not learn of. */
+  loseMajority(): void {
+    const survivors = this.#proposals.splice(0, this.#stage.below(this.#proposals.length + 1));
+    for (const { entry, settle } of survivors) {
+      this.#commit(entry);
+      this.#barriers.push(() => settle(unknownOutcome()));
+    }
+  }
+
+  crash(): void {
+    this.process.end();
+    for (const reset of [...this.#resets]) reset();
+    this.#abandon();
+    this.router.close();
+    this.consumers.close();
+  }
+
+  /** A request over the network. `answer` is not called if a message is lost. */
+  request<T>(work: () => T | Promise<T>, answer: (outcome: T | ProglogError) => void): void {
+    const stage = this.#stage;
+    stage.send(() => {
+      const reply = (outcome: T | ProglogError): void => {
+        if (this.#resets.delete(reset)) stage.send(() => answer(outcome));
+      };
+      const reset = (): void => reply(new ProglogError("UNAVAILABLE", "the connection has ended"));
+      this.#resets.add(reset);
+      if (!this.process.isUp) reset();
+      else (async () => work())().then(reply, (caught: unknown) => reply(failure(caught)));
+    });
+  }
+
+  #callPeer(...[to, method, payload, options]: Parameters<Calls["call"]>): Promise<Uint8Array> {
+    const peer = this.#peers.servers[to.replicaId - 1] as Server;
+    const { signal, timeoutMs } = options;
+    const from = { clusterId: "sim", ...this.member } as Parameters<Handler>[1];
+    return new Promise((resolve, reject) => {
+      const end = (outcome: Uint8Array | ProglogError): void => {
+        cancel();
+        signal?.removeEventListener("abort", abort);
+        if (outcome instanceof ProglogError) reject(outcome);
+        else resolve(outcome);
+      };
+      const abort = (): void => end(new ProglogError("CANCELLED", "the call was cancelled"));
+      const cancel = this.process.clock.after(timeoutMs, () => end(unknownOutcome()));
+      signal?.addEventListener("abort", abort);
+      if (!this.process.isUp) return;
+      peer.request(async () => (peer.#handlers.get(method) as Handler)(payload, from), end);
+    });
+  }
+
+  #topicsPort(): Topics {
+    const isLeading = (): boolean => this.known === this && this.process.isUp;
+    const named = (name: string): Topic | undefined => this.#topics.get(name)?.state;
+    const used: Partial<Topics> = {
+      named,
+      withId: (id) => {
+        for (const { state } of this.#topics.values()) if (state.id === id) return state;
+        return undefined;
+      },
+      partition: ({ topic, partition }) => this.#topics.get(topic)?.views[partition],
+      appendAll: (entry) => this.#append(entry).then(() => []),
+      readBarrier: () => this.#barrier(),
+      servers: () => ({ term: this.#term }) as ReturnType<Topics["servers"]>,
+      get isLeading(): boolean {
+        return isLeading();
+      },
+    };
+    return used as Topics;
+  }
+
+  #append(entry: readonly TargetedBatch[]): Promise<void> {
+    const stage = this.#stage;
+    return new Promise((resolve, reject) => {
+      if (this.known !== this || !this.process.isUp) throw notLeader();
+      if (stage.world.nowMs < stage.fullUntilMs) {
+        throw new ProglogError("STORAGE_FAILED", "the disk is full", { notAppended: true });
+      }
+      const settle: Proposal["settle"] = (error) => (error ? reject(error) : resolve());
+      this.#proposals.push({ entry, settle });
+      this.#afterQuorum(() => {
+        const first = this.#proposals.shift();
+        if (first === undefined) return;
+        if (!stage.strikes("unknown", stage.faults.unknownChance)) {
+          first.settle(this.#commit(first.entry));
+          return;
+        }
+        if (stage.chance(0.4)) this.#commit(first.entry);
+        else this.#forwardLate(first.entry);
+        first.settle(unknownOutcome());
+      });
+    });
+  }
+
+  #commit(entry: readonly TargetedBatch[]): ProglogError | undefined {
+    const { log } = this.#stage;
+    for (const { topic } of entry.map(({ to }) => to).filter(({ create }) => create)) {
+      if (log.topics.has(topic)) continue;
+      log.create(topic, 1, topic === CONSUMERS_TOPIC ? CONSUMERS_TOPIC_SETTINGS : {});
+    }
+    return log.commit(entry);
+  }
+
+  /** Entries that were not committed can still reach the next leader. */
+  #abandon(): void {
+    const proposals = this.#proposals;
+    this.#proposals = [];
+    for (const { entry, settle } of proposals) {
+      this.#forwardLate(entry);
+      settle(unknownOutcome());
+    }
+  }
+
+  #forwardLate(entry: readonly TargetedBatch[]): void {
+    const stage = this.#stage;
+    if (!stage.isRough || stage.chance(0.2)) return;
+    stage.world.after(stage.around(stage.pick(20, 500)), () => {
+      if (this.#peers.leader !== undefined) this.#commit(entry);
+    });
+  }
+
+  #barrier(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#barriers.push(resolve);
+      this.#afterQuorum(() => {
+        const at = this.#barriers.indexOf(resolve);
+        if (at >= 0) this.#barriers.splice(at, 1);
+        resolve();
+      });
+    });
+  }
+
+  #deleteBefore(offset: number): Promise<void> {
+    const { log } = this.#stage;
+    return this.#barrier().then(() => log.removeBefore(log.partition(CONSUMERS_TOPIC), offset));
+  }
+
+  /** Never calls back on a former leader. */
+  #afterQuorum(action: () => void): void {
+    const term = this.#term;
+    this.process.clock.after(this.#stage.around(this.#stage.faults.commitMsMean), () => {
+      if (this.#peers.leader === this && this.#term === term) action();
+    });
+  }
+}
+
+function notLeader(): ProglogError {
+  return new ProglogError("NOT_LEADER", "this server does not lead", { notAppended: true });
+}
+
+function unknownOutcome(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the outcome is unknown");
+}
+
+/** An error that is not the world's ends the run. */
+export function failure(caught: unknown): ProglogError {
+  const error = ProglogError.from(caught);
+  if (error.code === "INTERNAL") {
+    queueMicrotask(() => {
+      throw error.cause ?? error;
+    });
+  }
+  return error;
+}
