@@ -217,7 +217,8 @@ export class LeaseChecker {
       if (finished !== undefined) this.#report("W3", `${finished.name} was leased after its done`);
       const lastOffset = records.at(-1)?.offset ?? 0;
       const place = { topic, partition, offset: lastOffset };
-      const held = { items, lastOffset, place, untilMs, isEnded: false };
+      // A worker that closes can repeat a call whose answer has just arrived.
+      const held = this.#leases.get(lease) ?? { items, lastOffset, place, untilMs, isEnded: false };
       this.#leases.set(lease, held);
       this.#hold(held, untilMs, nowMs);
     }

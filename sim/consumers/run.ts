@@ -8,7 +8,7 @@ import type { Violation } from "../checkers/index.ts";
 import { worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { Turn } from "../world/index.ts";
-import { LeaseChecker } from "./checker.ts";
+import { type GroupPlan, LeaseChecker } from "./checker.ts";
 import { CommittedLog, type Partition } from "./log.ts";
 import { failure } from "./server.ts";
 import { Servers } from "./servers.ts";
@@ -79,7 +79,7 @@ class ConsumerRun implements Crew {
     const hasOnlyPoison = stage.weather === "poison";
     const hasNoExpiries = stage.weather === "elections";
     for (const name of ["billing", "search"].slice(0, stage.pick(1, 1, 2))) {
-      const plan = {
+      const plan: GroupPlan = {
         name,
         order: stage.pick("key", "key", "partition", "partition", "none"),
         attempts: hasOnlyPoison ? 3 : stage.pick(2, 3, Infinity),

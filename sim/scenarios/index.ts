@@ -7,7 +7,7 @@
  */
 import type { Violation } from "../checkers/index.ts";
 
-import type * as consumerScripts from "../consumers/former-leader.ts";
+import type * as consumerScripts from "../consumers/scripts.ts";
 import type * as serverScripts from "./cluster/servers.ts";
 import { damagedVoter, forgottenVote } from "./core/damaged-voter.ts";
 import { figure8 } from "./core/figure-8.ts";
@@ -133,6 +133,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "ex-leader-is-asked": () => onServers((scripts) => scripts.exLeaderIsAsked()),
   "extension-by-former-leader": async () => (await ofConsumers()).extensionByFormerLeader(),
   "late-expiry": async () => (await ofConsumers()).lateExpiry(),
+  "poison-in-run": async () => (await ofConsumers()).poisonInRun(),
 };
 
 // Loaded on demand: most scenarios do not need whole servers.
@@ -143,7 +144,7 @@ async function onServers(
 }
 
 function ofConsumers(): Promise<typeof consumerScripts> {
-  return import("../consumers/former-leader.ts");
+  return import("../consumers/scripts.ts");
 }
 
 /** Plays a scenario and returns its violations. */

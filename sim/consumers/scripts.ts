@@ -1,5 +1,5 @@
-/** Scripts with a former leader that believes to lead, while a lease lasts and nothing else is appended. */
-import type { WorkRequest, WorkResult } from "../../src/base/index.ts";
+/** Scripts for `sim/scenarios`, in which calls take the place of the worker loop. */
+import type { Lease, RecordInput, WorkRequest, WorkResult } from "../../src/base/index.ts";
 import type { Violation } from "../checkers/index.ts";
 import { Turn, World } from "../world/index.ts";
 import { LeaseChecker } from "./checker.ts";
@@ -9,32 +9,38 @@ import { Servers } from "./servers.ts";
 import { NO_FAULTS, Stage } from "./stage.ts";
 import { TOPIC } from "./worker.ts";
 
-const PLAN = { name: "billing", order: "key", attempts: 3, leaseMs: 1_000 } as const;
+const PLAN = { name: "billing", order: "partition", attempts: 3, leaseMs: 1_000 } as const;
 /** The seed decides whether and when an entry of the former leader arrives. */
 const SEEDS = 8;
+const RECORDS = 12;
 
 class Script {
   readonly violations: Violation[] = [];
   readonly servers: Servers;
+  readonly log: CommittedLog = new CommittedLog();
+  readonly checker: LeaseChecker;
+  /** Of the latest poll. */
+  lease: Lease | undefined;
   readonly #world: World;
-  readonly #checker: LeaseChecker;
   readonly #turn = new Turn(false);
-  #extension: WorkResult[] = [];
   #requests = 0;
 
   constructor(seed: number) {
-    const log = new CommittedLog();
+    const { log } = this;
     this.#world = new World(seed);
     const stage = new Stage(this.#world, log);
     stage.faults = NO_FAULTS;
     log.create(TOPIC, 1);
-    log.produce(TOPIC, 0, [{ value: Uint8Array.of(0) }]);
+    // One batch, so that one read gives a whole run.
+    log.produce(TOPIC, 0, new Array<RecordInput>(RECORDS).fill({ value: Uint8Array.of(0) }));
     this.servers = new Servers(stage, 3);
-    const promises = { hasOnlyPoison: false, hasNoExpiries: false };
-    this.#checker = new LeaseChecker(PLAN, promises, (rule, message) => {
+    const promises = { hasOnlyPoison: true, hasNoExpiries: false };
+    this.checker = new LeaseChecker(PLAN, promises, (rule, message) => {
       this.violations.push({ rule, message });
     });
-    this.#checker.produced({ topic: TOPIC, partition: 0, offset: 0 }, 0, undefined);
+    for (let offset = 0; offset < RECORDS; offset++) {
+      this.checker.produced({ topic: TOPIC, partition: 0, offset }, offset, undefined);
+    }
   }
 
   /** The other servers do not learn of it. */
@@ -44,12 +50,19 @@ class Script {
   }
 
   poll(server: Server, worker: string): void {
+    this.lease = undefined;
     this.#call(server, worker, [], 1);
   }
 
-  extend(server: Server, worker: string): void {
-    if (this.#extension.length === 0) this.violations.push({ rule: "X2", message: "no lease" });
-    this.#call(server, worker, this.#extension, 0);
+  /** For the first record of the lease. */
+  report(server: Server, worker: string, outcome: WorkResult["outcome"]): void {
+    if (this.lease === undefined) throw new Error("the poll has got no lease");
+    const { lease, records } = this.lease;
+    this.#call(server, worker, [{ lease, offset: records[0]?.offset ?? 0, outcome }], 0);
+  }
+
+  pass(ms: number): Promise<void> {
+    return this.until(this.#world.nowMs + ms);
   }
 
   async until(ms: number): Promise<void> {
@@ -69,16 +82,14 @@ class Script {
       requestId: String(++this.#requests),
       results,
       maxLeases,
-      runRecords: 1,
+      runRecords: RECORDS,
       waitMs: 0,
-      settings: { leaseMs: PLAN.leaseMs },
+      settings: { order: PLAN.order, attempts: PLAN.attempts, leaseMs: PLAN.leaseMs },
     };
-    this.#checker.sent(request, sentMs);
+    this.checker.sent(request, sentMs);
     server.router.work(request, { subject: "" }).then((response) => {
-      this.#checker.answered(request, response, sentMs, this.#world.nowMs);
-      for (const { lease } of response.leases) {
-        this.#extension = [{ lease, offset: 0, outcome: "extend" }];
-      }
+      this.checker.answered(request, response, sentMs, this.#world.nowMs);
+      this.lease ??= response.leases[0];
     }, failure);
   }
 }
@@ -106,7 +117,7 @@ async function play(
 export function extensionByFormerLeader(): Promise<readonly Violation[]> {
   return play(async (script, first, second) => {
     await script.until(900);
-    script.extend(first, "one");
+    script.report(first, "one", "extend");
     await script.until(1_600);
     script.poll(second, "two");
     await script.until(1_800);
@@ -117,7 +128,7 @@ export function extensionByFormerLeader(): Promise<readonly Violation[]> {
 export function lateExpiry(): Promise<readonly Violation[]> {
   return play(async (script, first, second, third) => {
     await script.until(1_200);
-    script.extend(second, "one");
+    script.report(second, "one", "extend");
     await script.until(1_250);
     first.learn(second, script.servers.term);
     await script.until(1_900);
@@ -125,4 +136,26 @@ export function lateExpiry(): Promise<readonly Violation[]> {
     script.poll(third, "two");
     await script.until(2_100);
   });
+}
+
+/** The last record of a run ends each process before any result, and an election follows each time. */
+export async function poisonInRun(): Promise<readonly Violation[]> {
+  const script = new Script(1);
+  const { servers, checker, log, violations } = script;
+  const poison = { topic: TOPIC, partition: 0, offset: RECORDS - 1 };
+  const isDead = (): boolean => log.topics.has(`${TOPIC}.${PLAN.name}.dead`);
+  for (let step = 0; step < 4 * RECORDS && !isDead() && violations.length === 0; step++) {
+    const leader = servers.leader as Server;
+    script.poll(leader, String(step));
+    await script.pass(100);
+    if (script.lease?.records.at(-1)?.offset === poison.offset) {
+      checker.crashed(checker.at(poison));
+      await script.pass(PLAN.leaseMs);
+      script.lead(servers.any());
+    } else script.report(leader, String(step), "done");
+    await script.pass(100);
+  }
+  if (!isDead()) violations.push({ rule: "X2", message: "the poison record is no dead letter" });
+  servers.close();
+  return violations;
 }
