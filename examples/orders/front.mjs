@@ -7,6 +7,7 @@ export function createFront(client) {
   const routes = {
     async "POST /orders"(request, response) {
       const { customer, cents } = await json(request);
+      if (typeof customer !== "string") throw new Error("an order needs a customer");
       const order = { key: customer, value: JSON.stringify({ cents }) };
       const { offset } = await client.topic("orders").produce(order);
       response.writeHead(202).end(`order ${offset}\n`);

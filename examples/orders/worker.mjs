@@ -2,7 +2,7 @@ import { connect } from "proglog";
 import { bill } from "./billing.mjs";
 
 const client = connect();
-const billing = client.topic("orders").consumer("billing", { attempts: 4 });
+const billing = client.topic("orders").consumer("billing", { attempts: 5 });
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => billing.close());
 await billing.run(bill, { concurrency: 50 });
 await client.close();

@@ -55,13 +55,16 @@ export class ActiveGroups {
     return active;
   }
 
-  noteCall(group: Group, { poll: { worker }, caller: { heldMs } }: Call): void {
+  noteCall(group: Group, { poll: { worker, maxLeases }, request, caller: { heldMs } }: Call): void {
     const active = this.use(group);
     const { workers, usedAtMs } = active;
     if (heldMs !== undefined) {
       active.heldPoll = { worker, untilMs: usedAtMs + Math.min(heldMs, limits.heldPollKnownMs) };
     } else if (active.heldPoll?.worker === worker) active.heldPoll = undefined;
-    if (workers.delete(worker)) this.#workersCount -= 1;
+    const wasListed = workers.delete(worker);
+    if (wasListed) this.#workersCount -= 1;
+    // A closing worker ends its poll by a call without results, and may then report its last ones.
+    if (maxLeases === 0 && (!wasListed || request.results.length === 0)) return;
     if (worker === "" || this.#workersCount >= limits.workersListedMax) return;
     workers.set(worker, usedAtMs);
     this.#workersCount += 1;

@@ -90,7 +90,7 @@ export class Round {
     const order = group?.order ?? settings.order ?? "key";
     if (order !== (settings.order ?? order)) {
       return invalid(
-        `the group "${name}" has the order "${order}", not "${settings.order}": use that order or another group, or change it with proglog group reset --order`,
+        `the group "${name}" has the order "${order}", not "${settings.order}": pass the order "${order}" (on the command line, --order ${order}), use another group, or change the order with proglog group reset --order`,
       );
     }
     if (request.runRecords > 1 && order !== "partition") {

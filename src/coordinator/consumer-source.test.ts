@@ -191,9 +191,22 @@ test("a change names the topic and the partition if there are several", async ()
   );
   await connect(server.httpUrl).deleteGroup(group, { topic: "orders" });
   await assert.rejects(
-    cluster.ask("SkipRecord", { group, offset: 0 }),
-    /name one with --partition/,
+    cluster.ask("SkipRecord", { group, offset: 1 }),
+    /in none of the 2 partitions.*name one with --partition/,
   );
-  await cluster.ask("SkipRecord", { group, partition: 1, offset: 0 });
+  await cluster.ask("SkipRecord", { group, offset: 0 });
   assert.deepEqual(await cluster.ask("RedriveGroup", { group }), { topic: "refunds", records: 1 });
+});
+
+test("a worker that has ended its poll is no longer listed", async () => {
+  await using server = await startTestServer({ topics: ["orders"] });
+  await using cluster = new ClusterClient(server.address);
+  const listedAfter = async (call: object) => {
+    const body = JSON.stringify(call);
+    await fetch(`${server.httpUrl}/v1/work?topic=orders&group=billing`, { method: "POST", body });
+    const { groups } = await cluster.ask("ListGroups", { prefix: "", limit: 0 });
+    return groups.map(({ state, members }) => [state, members]);
+  };
+  assert.deepEqual(await listedAfter({ worker: "w1", max_leases: 1 }), [["Stable", 1]]);
+  assert.deepEqual(await listedAfter({ worker: "w1", max_leases: 0 }), [["Empty", 0]]);
 });

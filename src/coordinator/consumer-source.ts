@@ -155,15 +155,23 @@ export class ConsumerSource implements GroupSource {
     const { offset, redriven = false } = request;
     const deadTopic = this.#deadTopicOf(key);
     const topic = redriven ? deadTopic : key.topic;
-    const count = this.#command.topics.named(topic)?.partitionCount ?? 1;
-    if (request.partition === undefined && count > 1) {
-      throw unsuitable(
-        key.group,
-        `reads ${count} partitions of ${topic}, so name one with --partition`,
-      );
-    }
-    await this.#table.skip(key, { topic, partition: request.partition ?? 0, offset });
+    const partition = request.partition ?? this.#partitionOfLane(key, topic, offset);
+    await this.#table.skip(key, { topic, partition, offset });
     return { deadTopic };
+  }
+
+  /** Throws unless only one partition can be meant. */
+  #partitionOfLane(key: ConsumerKey, topic: string, offset: number): number {
+    const count = this.#command.topics.named(topic)?.partitionCount ?? 1;
+    if (count === 1) return 0;
+    const lanes = this.#table.describe(key, Infinity)?.lanes ?? [];
+    const [lane, other] = lanes.filter((each) => each.topic === topic && each.offset === offset);
+    if (lane !== undefined && other === undefined) return lane.partition;
+    const where = lane === undefined ? "none" : "several";
+    throw unsuitable(
+      key.group,
+      `has a lane at offset ${offset} in ${where} of the ${count} partitions of ${topic}: see proglog group describe, and name one with --partition`,
+    );
   }
 
   #deadTopicOf(key: ConsumerKey): string {

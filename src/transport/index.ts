@@ -29,7 +29,7 @@ export { IpcClient, type IpcMember } from "./serf-rpc/client.ts";
 export { IpcLog } from "./serf-rpc/log.ts";
 export { IpcServer, type IpcServerOptions } from "./serf-rpc/server.ts";
 export * from "./port/mux.ts";
-export { PeerCalls } from "./peers/calls.ts";
+export { PeerCalls, type PeerHandler } from "./peers/calls.ts";
 export type { PeerRole, Refused } from "./peers/greeting.ts";
 export { RAFT_ALPN } from "./peers/hello.ts";
 export type { Hello, HelloAnswer, PeerIdentity } from "./peers/hello.ts";

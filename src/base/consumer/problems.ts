@@ -60,8 +60,9 @@ export class Problems {
 }
 
 /** Names a record in a message. */
-export function describeRecord({ offset, partition }: Delivery): string {
-  return `offset ${offset} of partition ${partition}`;
+export function describeRecord({ offset, partition, topic }: Delivery): string {
+  // After a redrive, this is the topic of the dead letters.
+  return `offset ${offset} of partition ${partition} of "${topic}"`;
 }
 
 /** A text for any value that a handler can throw. */

@@ -338,7 +338,7 @@ test("after refused outputs, no later result finishes their record", async () =>
   await outputs.answer([], refusal("a", "UNKNOWN_LOG"));
   ends[1]?.resolve();
   assert.deepEqual((await script.call()).results, []);
-  assert.match(script.warnings[0] ?? "", /outputs cannot be appended: refused/);
+  assert.match(script.warnings[0] ?? "", /the record at offset \d+ has failed: refused/);
 });
 
 test("close ends the poll, releases its leases, and waits for handlers and their results", async () => {

@@ -138,7 +138,7 @@ export class Worker {
     const message =
       error.code === "LEASE_LOST"
         ? `the lease of offset ${offset} was lost, so the record may be handled again. If handlers block the event loop for long, raise leaseMs`
-        : `a record has failed, because its outputs cannot be appended: ${error.message}`;
+        : `the record at offset ${offset} has failed: ${error.message}`;
     const reason = new ProglogError(error.code, message, { cause: error, details: error.details });
     const isNews = held === undefined ? !isRepeated : !held.isLost;
     if (held !== undefined) {
