@@ -3,6 +3,7 @@
  *
  *     bundle/<folder>.js         a folder of src/ as CommonJS
  *     bundle/libraries/          the libraries
+ *     bundle/deferred/           stand-ins that load a file at its first use
  *     bundle/<folder>/index.js   an entry point for `require`
  *     <entry>/index.js           an entry point for `import`, with the same classes
  *     browser/, base/            the client for web pages
@@ -50,6 +51,7 @@ const source = path.join(root, "src");
 
 const CLIENT = path.join(source, "client");
 const INSTALLED_GRPC = path.join(CLIENT, "connection", "installed-grpc.ts");
+const SCHEMAS = path.join(source, "api", "schemas.ts");
 const REAL_TIMERS = path.join(source, "testing", "real-timers.ts");
 
 /** The names of the files in `bundle/`, by their sources. Folders import each other only through these. */
@@ -59,7 +61,19 @@ const MODULES = new Map([
     .map((folder) => [path.join(source, folder, "index.ts"), folder])
     .filter(([file, folder]) => folder !== "browser" && fs.existsSync(file)),
   [path.join(source, "cli", "program.ts"), "cli"],
+  [SCHEMAS, "schemas"],
 ]);
+
+/**
+ * Files that many processes never use, each after those that it imports. Other files import them
+ * through `bundle/deferred/`.
+ */
+const DEFERRED = [
+  ...["@grpc/grpc-js", "@opentelemetry/core", "@opentelemetry/resources"].map(libraryFile),
+  "schemas",
+  "auth",
+  "client",
+];
 
 const TIMERS = "setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate";
 
@@ -101,9 +115,39 @@ function libraryFile(name) {
   return `libraries/${name.replace("@", "").replace("/", "-")}/index`;
 }
 
+function deferredFile(name) {
+  return `deferred/${name.replace(/^libraries\/|\/index$/g, "")}`;
+}
+
+/**
+ * Writes a module with the exports of a file, which it loads when one of them is read. Jest can
+ * reset its modules before that, and the file would then get a second `ProglogError`. So only
+ * Node's own loader defers.
+ */
+function writeDeferred(name) {
+  const names = Object.keys(createRequire(import.meta.url)(path.join(out, `${name}.js`)));
+  const text = `"use strict";
+const names = ${JSON.stringify(names)};
+function load() {
+  const loaded = require("../${name}.js");
+  for (const name of names) Object.defineProperty(exports, name, { value: loaded[name], enumerable: true });
+  Object.create(exports);
+  return loaded;
+}
+if (module.constructor?.name !== "Module") load();
+else for (const name of names) {
+  Object.defineProperty(exports, name, { get: () => load()[name], enumerable: true, configurable: true });
+}
+`;
+  write(path.join(out, `${deferredFile(name)}.js`), text);
+}
+
 /** Points imports to the other files of the bundle. `up` is the path from the output to `bundle/`. */
 function linking(up) {
-  const linked = (name) => ({ path: `${up}/${name}.js`, external: true });
+  const linked = (name) => {
+    const isDeferred = up === "." && DEFERRED.includes(name);
+    return { path: `${up}/${isDeferred ? deferredFile(name) : name}.js`, external: true };
+  };
   const generated = (name) => ({ path: name, namespace: "generated" });
   const resolvePackage = ({ path: name, importer, kind }) => {
     if (kind === "entry-point" && LIBRARIES.includes(name)) return undefined;
@@ -125,6 +169,11 @@ function linking(up) {
   const setup = (plugin) => {
     plugin.onResolve({ filter: /^[^./]/ }, resolvePackage);
     plugin.onResolve({ filter: /^\.\..*\/index\.ts$/ }, resolveSource);
+    plugin.onResolve({ filter: /^\.\/schemas\.ts$/ }, ({ resolveDir, kind }) =>
+      kind !== "entry-point" && resolveDir === path.dirname(SCHEMAS)
+        ? linked("schemas")
+        : undefined,
+    );
     plugin.onLoad({ filter: /./, namespace: "generated" }, ({ path: name }) => ({
       contents: GENERATED[name],
       resolveDir: root,
@@ -235,6 +284,7 @@ write(path.join(out, "LICENSES.txt"), licences(packages));
 write(path.join(out, "sbom.cdx.json"), sbom(packages));
 
 write(path.join(out, "shared-opentelemetry-api.js"), SHARED_OPENTELEMETRY_API);
+for (const name of DEFERRED) writeDeferred(name);
 writeRequireEntry("cli");
 for (const [folder, entry] of Object.entries(ENTRIES)) {
   if (folder === "browser") continue;

@@ -9,7 +9,7 @@ import type {
   GroupTopic,
   ResetPartition,
 } from "../base/index.ts";
-import * as wire from "./gen/cluster/v1/cluster_pb.ts";
+import * as wire from "./schemas.ts";
 import { decode, encode, safe } from "./messages.ts";
 import type { MethodRow } from "./messages.ts";
 
@@ -75,16 +75,6 @@ const DATE_MS_MAX = 8.64e15;
 
 const UINT32_MAX = 2 ** 32 - 1;
 
-const KINDS: Readonly<Record<GroupKind, wire.GroupKind>> = {
-  kafka: wire.GroupKind.KAFKA,
-  consumer: wire.GroupKind.CONSUMER,
-};
-const ORDERS: ReadonlyMap<ConsumerOrder, wire.GroupOrder> = new Map([
-  ["key", wire.GroupOrder.KEY],
-  ["partition", wire.GroupOrder.PARTITION],
-  ["none", wire.GroupOrder.NONE],
-]);
-
 type Rows = {
   readonly [Name in keyof ConsumerGroupMethods]: MethodRow<
     ConsumerGroupMethods[Name]["request"],
@@ -110,7 +100,7 @@ export const CONSUMER_GROUP_METHODS: Rows = {
         more,
         groups: groups.map((group) => ({
           ...group,
-          kind: KINDS[group.kind],
+          kind: kindToWire(group.kind),
           lagRecords: BigInt(group.lagRecords),
           deadRecords: BigInt(group.deadRecords),
         })),
@@ -248,7 +238,7 @@ function encodeDetails(details: GroupDetails): Buffer {
     state,
     protocolType,
     omitted,
-    kind: KINDS[details.kind],
+    kind: kindToWire(details.kind),
     lagRecords: BigInt(details.lagRecords),
     topics: details.topics.map(topicToWire),
     members: details.members.map(({ id, instanceId, clientId, clientHost }) => ({
@@ -344,18 +334,30 @@ function topicFromWire(topic: wire.GroupTopic): GroupTopic {
   };
 }
 
+function kindToWire(kind: GroupKind): wire.GroupKind {
+  return kind === "consumer" ? wire.GroupKind.CONSUMER : wire.GroupKind.KAFKA;
+}
+
 function kindFromWire(kind: wire.GroupKind): GroupKind {
   return kind === wire.GroupKind.CONSUMER ? "consumer" : "kafka";
 }
 
+function orders(): ReadonlyMap<ConsumerOrder, wire.GroupOrder> {
+  return new Map([
+    ["key", wire.GroupOrder.KEY],
+    ["partition", wire.GroupOrder.PARTITION],
+    ["none", wire.GroupOrder.NONE],
+  ]);
+}
+
 function orderToWire(order: ConsumerOrder): wire.GroupOrder {
-  const known = ORDERS.get(order);
+  const known = orders().get(order);
   if (known === undefined) throw unknownOrder(order);
   return known;
 }
 
 function orderFromWire(value: wire.GroupOrder): ConsumerOrder {
-  for (const [order, known] of ORDERS) if (known === value) return order;
+  for (const [order, known] of orders()) if (known === value) return order;
   throw unknownOrder(value);
 }
 

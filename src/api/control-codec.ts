@@ -6,7 +6,7 @@ import type { MessageInitShape } from "@bufbuild/protobuf";
 import type { TopicSettings } from "../base/index.ts";
 import { CONSUMER_GROUP_METHODS } from "./consumer-group-codec.ts";
 import type { ConsumerGroupMethods } from "./consumer-group-codec.ts";
-import * as wire from "./gen/cluster/v1/cluster_pb.ts";
+import * as wire from "./schemas.ts";
 import { decode, encode, safe } from "./messages.ts";
 import type { MethodRow, Named } from "./messages.ts";
 

@@ -9,7 +9,7 @@ import {
   GetServersRequestSchema,
   GetServersResponseSchema,
   Role,
-} from "./gen/log/v1/log_pb.ts";
+} from "./schemas.ts";
 import { decode, encode, safe } from "./messages.ts";
 import type { RequestedTopic } from "./target-fields.ts";
 

@@ -1,7 +1,7 @@
 /** Encodes and decodes infrequent messages with the generated code. */
-import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
 import { ProglogError } from "../base/index.ts";
+import { create, fromBinary, toBinary } from "./schemas.ts";
 
 export function encode<T extends DescMessage>(schema: T, message: MessageInitShape<T>): Buffer {
   const bytes = toBinary(schema, create(schema, message));

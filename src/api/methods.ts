@@ -1,11 +1,13 @@
-import { toBinary } from "@bufbuild/protobuf";
-import { FileDescriptorProtoSchema } from "@bufbuild/protobuf/wkt";
 import type { MethodDefinition } from "@grpc/grpc-js";
 import { mapControlMethods } from "./control-codec.ts";
 import type { ControlMethodName } from "./control-codec.ts";
-import { file_cluster_v1_cluster } from "./gen/cluster/v1/cluster_pb.ts";
 import type { Cluster } from "./gen/cluster/v1/cluster_pb.ts";
-import { file_log_v1_log } from "./gen/log/v1/log_pb.ts";
+import {
+  file_cluster_v1_cluster,
+  file_log_v1_log,
+  FileDescriptorProtoSchema,
+  toBinary,
+} from "./schemas.ts";
 
 export const LOG_SERVICE = "log.v1.Log";
 export const CLUSTER_SERVICE = "cluster.v1.Cluster";

@@ -1,6 +1,6 @@
 /** Codecs of ListTopics. */
 import type { ReclaimStatus, TopicInfo } from "../base/index.ts";
-import { ListTopicsRequestSchema, ListTopicsResponseSchema } from "./gen/log/v1/log_pb.ts";
+import { ListTopicsRequestSchema, ListTopicsResponseSchema } from "./schemas.ts";
 import { decode, encode, safe } from "./messages.ts";
 
 export interface ListTopicsRequest {

@@ -56,7 +56,7 @@ export class ClusterPicker implements experimental.Picker {
     const word = extraPickInfo[ROUTE_KEY];
     const route = isRoute(word) ? word : "any";
     const choice = this.#choose(route);
-    if (choice === "wait") return QUEUE;
+    if (choice === "wait") return queued();
     if (choice === "none") return unavailable(this.#servers.all);
     return complete(choice.subchannel, (code, _details, metadata) => {
       const doubt = doubtOf(code, metadata, route, choice === this.#servers.leader);
@@ -119,13 +119,15 @@ function doubtOf(
   return route === "leader" && !isLeader ? "not-leader" : "leaving";
 }
 
-const QUEUE: PickResult = {
-  pickResultType: experimental.PickResultType.QUEUE,
-  subchannel: null,
-  status: null,
-  onCallStarted: null,
-  onCallEnded: null,
-};
+function queued(): PickResult {
+  return {
+    pickResultType: experimental.PickResultType.QUEUE,
+    subchannel: null,
+    status: null,
+    onCallStarted: null,
+    onCallEnded: null,
+  };
+}
 
 function complete(subchannel: Subchannel, onCallEnded: PickResult["onCallEnded"]): PickResult {
   return {

@@ -1,3 +1,4 @@
+import { readFileSync } from "node:fs";
 import type { Socket } from "node:net";
 import * as limits from "../limits.ts";
 
@@ -50,6 +51,21 @@ export function processSlots(): ConnectionSlots {
 
 /** The soft limit. Node raises it to the hard limit at startup. */
 function descriptorsMax(): number | undefined {
+  return descriptorsMaxOfLinux() ?? descriptorsMaxOfReport();
+}
+
+function descriptorsMaxOfLinux(): number | undefined {
+  try {
+    const soft = /^Max open files +(\d+)/m.exec(readFileSync("/proc/self/limits", "latin1"))?.[1];
+    return soft === undefined ? undefined : Number(soft);
+  } catch {
+    // Other systems have no such file.
+    return undefined;
+  }
+}
+
+/** Works on each system, but a report takes several milliseconds. */
+function descriptorsMaxOfReport(): number | undefined {
   // Node's types do not include this property yet.
   const report = process.report as NodeJS.ProcessReport & { excludeNetwork: boolean };
   // Otherwise the report resolves the host name of every peer.
