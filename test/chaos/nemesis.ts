@@ -25,6 +25,8 @@ export interface NemesisOptions extends Omit<StageDeps, "random"> {
   readonly only?: readonly string[] | undefined;
   /** Faults besides those of the servers. */
   readonly more?: readonly Fault[];
+  /** Each fault waits for this. */
+  readonly before?: (stage: Stage) => Promise<unknown>;
 }
 
 /** Causes faults in an order that depends on the seed, until the end of the run. */
@@ -68,6 +70,7 @@ export class Nemesis {
         const stage = new Stage({ ...this.#options, random });
         await stage.hold(GAP_MS_MIN, GAP_MS_MAX);
         if (lane !== "disk") await this.#letHeal(stage);
+        await this.#options.before?.(stage);
         if (stage.isOver) return;
         await this.#play(fault, stage);
       }

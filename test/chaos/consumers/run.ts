@@ -1,4 +1,4 @@
-import { writeFileSync } from "node:fs";
+import { statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Violation } from "../../../sim/checkers/index.ts";
@@ -6,6 +6,7 @@ import { below, chance, ProglogError, seededRandom } from "../../../src/base/ind
 import type { Random } from "../../../src/base/index.ts";
 import type { Client } from "../../../src/client/index.ts";
 import type { Figures } from "../../prove/proof.ts";
+import type { Stage } from "../faults/stage.ts";
 import { Lab } from "../lab.ts";
 import { Histories } from "../load/histories.ts";
 import { Nemesis } from "../nemesis.ts";
@@ -56,6 +57,8 @@ const BURST_MS = 200;
 const CONSUMER = { leaseMs: 2_000, attempts: 3, backoff: { delayMsMin: 50, delayMsMax: 500 } };
 const PATIENCE_MS = 180_000;
 const LOOK_MS = 200;
+/** The notes of about 50 calls. */
+const PROGRESS_BYTES = 8_000;
 
 /** Runs three servers and eight workers under load with faults, then checks the results. */
 export async function runConsumersChaos(options: ConsumersChaosOptions): Promise<ConsumersChaos> {
@@ -111,9 +114,15 @@ async function storm(
   const over = new AbortController();
   const { signal } = over;
   const end = setTimeout(() => over.abort(), seconds * 1_000);
+  // Otherwise a slow machine has no leader for the whole run, and the faults interrupt nothing.
+  const before = (next: Stage): Promise<boolean> => {
+    const { size } = statSync(notesFile);
+    return next.until(() => statSync(notesFile).size >= size + PROGRESS_BYTES, PATIENCE_MS);
+  };
   // Two of them, so that workers fail also while servers do.
   const nemeses = [outages, WORKER_FAULTS].map(
-    (only, n) => new Nemesis({ ...stage, seed: 2 * seed + n, only, more: workers.faults, signal }),
+    (only, n) =>
+      new Nemesis({ ...stage, seed: 2 * seed + n, only, more: workers.faults, before, signal }),
   );
   const producing = produce(client, seededRandom(seed), signal);
   let endedMs = 0;
