@@ -17,7 +17,7 @@ const LEADING_SPREAD = {
 const PURE = {
   // What decides must not do: no I/O, no clock, no chance, no waiting.
   files: ["src/raft/**/*.ts", "src/gossip/**/*.ts", "src/groups/**/*.ts", "src/dispatch/**/*.ts"],
-  ignores: ["**/*.test.ts"],
+  ignores: ["**/*.test.ts", "src/dispatch/testing/**"],
   rules: {
     "no-restricted-imports": ["error", { patterns: ["node:*"], paths: builtinModules }],
     "no-restricted-globals": [
@@ -138,7 +138,10 @@ export default tseslint.config(
     },
   },
   { files: ["**/*.mjs", "**/*.js"], ...tseslint.configs.disableTypeChecked },
-  { files: ["scripts/**", "bench/**", "src/cli/**"], rules: { "no-console": "off" } },
+  {
+    files: ["scripts/**", "bench/**", "examples/**", "src/cli/**"],
+    rules: { "no-console": "off" },
+  },
   JEST,
   HOT,
   PURE,

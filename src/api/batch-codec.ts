@@ -88,10 +88,11 @@ export function encodeSeveral(messages: readonly Uint8Array[]): Buffer {
  */
 export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined {
   const reader = new ProtoReader(message);
-  if (!reader.next() || reader.field !== SEVERAL_FIELD) return undefined;
+  const isAtSeveral = (): boolean => reader.field === SEVERAL_FIELD;
+  if (!reader.next() || !isAtSeveral()) return undefined;
   const requests: Buffer[] = [];
   do {
-    if (reader.field !== SEVERAL_FIELD) throw misplacedSeveral();
+    if (!isAtSeveral()) throw misplacedSeveral();
     if (requests.push(reader.bytes() as Buffer) > limits.severalBatchesMax) {
       const text = `a message has more than ${limits.severalBatchesMax} requests`;
       throw new ProglogError("INVALID_ARGUMENT", text);

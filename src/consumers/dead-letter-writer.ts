@@ -24,7 +24,8 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
   const { records } = groups.use(group);
   const { changes, nowMs } = group.context;
   let steps = 0;
-  for (let lane = group.doomed.first; lane !== undefined; lane = group.doomed.first) {
+  const { doomed } = group;
+  for (let lane = doomed.first; lane !== undefined; lane = doomed.first) {
     const found = records.of(lane.source).recordAt(lane.from, "front");
     if (found === undefined) break;
     if (found.kind === "unreadable" && !isLasting(found.error)) {

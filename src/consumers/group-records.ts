@@ -1,4 +1,4 @@
-import { assert, ProglogError } from "../base/index.ts";
+import { ProglogError } from "../base/index.ts";
 import type { Clock, LeasedRecord } from "../base/index.ts";
 import { DEAD_LETTERS } from "../dispatch/index.ts";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "../dispatch/index.ts";
@@ -114,7 +114,6 @@ export class GroupRecords implements RecordsOwner {
     if (this.#letters?.log.topicId !== redriveTopicId) {
       this.#letters = this.#open(deadTopicOf(group), redriveTopicId, 0);
     }
-    assert(this.#letters !== undefined, "the dead letters were just opened");
     return this.#letters;
   }
 

@@ -170,13 +170,18 @@ export class Leadership {
       const { record, reports } = core.takeEntry();
       await log.append(record, round.attachments.batches(wallMs));
       this.#reporter.committed(reports);
-      if (this.#ended !== undefined) return;
+      if (this.#hasEnded()) return;
       this.#isFenced = true;
       this.#options.onCommit();
       this.#rewriter.afterCommit();
       settle();
     } else if (command !== undefined || round.answers.some(statesLeases)) this.#confirm(settle);
     else settle();
+  }
+
+  /** A method, because the compiler would assume that an `await` changes no field. */
+  #hasEnded(): boolean {
+    return this.#ended !== undefined;
   }
 
   #sweep(nowMs: number): void {

@@ -48,20 +48,20 @@ export class Round {
     const { awake } = core.context;
     // A group that is woken again comes last, and has its next turn in the next round.
     for (const group of [...awake]) {
-      if (!this.#hasRoom) break;
+      if (!this.#hasRoom()) break;
       awake.delete(group);
       this.#serve(group);
     }
     this.#endWaits();
   }
 
-  get #hasRoom(): boolean {
+  #hasRoom(): boolean {
     return this.#steps > 0 && this.#changes.hasRoom;
   }
 
   /** Returns false if the call, or the rest of its results, must wait for the next round. */
   #admit(call: Call): boolean {
-    if (!this.#hasRoom) return false;
+    if (!this.#hasRoom()) return false;
     this.hasCalls = true;
     this.#steps -= limits.stepsPerCall;
     const group = this.#groupFor(call);
@@ -73,7 +73,7 @@ export class Round {
     for (; call.applied < results.length; call.applied++) {
       const result = results[call.applied] as WorkResult;
       if (group === undefined) call.refused.push(leaseLost(result, "unknown"));
-      else if (!this.#hasRoom || !this.#apply(group, call, result)) return false;
+      else if (!this.#hasRoom() || !this.#apply(group, call, result)) return false;
     }
     if (group === undefined) this.answers.push({ call, group, offered: [] });
     else this.#enter(group, call);

@@ -59,7 +59,8 @@ test("where WebAssembly is forbidden, the table gives the result", async (t) => 
   const compile = t.mock.method(engine, "Module", function forbidden() {
     throw new Error("refused by the content security policy");
   });
-  const fresh = (await import(`./crc32c.ts?${"forbidden"}`)) as { crc32c: typeof crc32c };
+  const again = "./crc32c.ts?forbidden";
+  const fresh = (await import(again)) as { crc32c: typeof crc32c };
   const bytes = noise(10_000);
   fresh.crc32c(bytes, 0, FOLD_BYTES_MIN - 1);
   assert.equal(compile.mock.callCount(), 0, "short input compiles nothing");

@@ -7,7 +7,7 @@ import * as limits from "../limits.ts";
 import { FakeLogServer } from "../testing/fake-log-server.ts";
 import { Builders } from "./batch-builders.ts";
 import { BatchQueue } from "./batch-queue.ts";
-import type { PendingBatch } from "./pending-batch.ts";
+import { PendingBatch } from "./pending-batch.ts";
 
 test("batches share a message only on a stream whose server has said that it accepts that", async () => {
   await using server = await FakeLogServer.start();
@@ -55,8 +55,10 @@ function* saturated(topicOf: (n: number) => string): Generator<PendingBatch, nev
   const sent: PendingBatch[] = [];
   for (let n = 0; ;) {
     while (queue.put(RECORD, { log: topicOf(n) }) !== undefined) n += 1;
-    for (let next = queue.take(true); next; next = queue.take(true))
-      sent.push(next as PendingBatch);
+    for (let next = queue.take(true); next; next = queue.take(true)) {
+      assert.ok(next instanceof PendingBatch);
+      sent.push(next);
+    }
     const batch = sent.shift() ?? assert.fail("nothing was sent");
     queue.answer({ baseOffset: 0, recordCount: batch.recordCount, term: 1, duplicate: false });
     yield batch;

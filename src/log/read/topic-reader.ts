@@ -95,8 +95,9 @@ export class TopicReader {
     const ahead = new ReadAhead(this.#segments, this.#aheadBudget, (segment) =>
       segment.reading(() => readSparse(segment, id, found)),
     );
+    const wantsMore = (): boolean => found.wantsMore;
     try {
-      for (let last = first, emptySegments = 0; found.wantsMore;) {
+      for (let last = first, emptySegments = 0; wantsMore();) {
         const isFar = emptySegments >= EMPTY_SEGMENTS_MAX;
         const segment = isFar ? await this.segmentWith(id, found.next) : this.#segments.after(last);
         if (segment === undefined || segment.firstIndex <= last.firstIndex) return;
@@ -104,7 +105,7 @@ export class TopicReader {
         const sparse = await ahead.take(segment);
         sparse?.batches.every((batch) => found.take(batch));
         if (sparse?.isComplete === true) ahead.widen();
-        else if (found.wantsMore) await this.#readSegment(segment, id, found);
+        else if (wantsMore()) await this.#readSegment(segment, id, found);
         emptySegments = found.next > before ? 0 : emptySegments + 1;
         last = segment;
       }
