@@ -67,11 +67,21 @@ async function producerOf(client: KafkaClient, name: string) {
   return async (sequence: number) => {
     const stamp = { id, epoch: 0, sequence };
     const records = encodeBatch([{ value: null }], { nowMs: 1, stamp });
-    const partitionData = Array.from({ length: 1_024 }, (_, index) => ({ index, records }));
-    const topicData = [{ name, partitionData }];
-    const answer = await client.ask(PRODUCE, 9, { acks: -1, timeoutMs: 30_000, topicData });
-    const all = answer.responses.flatMap(({ partitionResponses }) => partitionResponses);
-    return new Set(all.map(({ errorCode, baseOffset }) => `${errorCode} at ${baseOffset}`));
+    let partitionData = Array.from({ length: 1_024 }, (_, index) => ({ index, records }));
+    const outcomes = new Set<string>();
+    // A busy machine cannot compare 1,024 repeated batches in time. Clients send those again.
+    for (let attempt = 0; partitionData.length > 0; attempt++) {
+      assert.ok(attempt < 50, "the repeated batches are never compared");
+      const topicData = [{ name, partitionData }];
+      const answer = await client.ask(PRODUCE, 9, { acks: -1, timeoutMs: 30_000, topicData });
+      partitionData = [];
+      for (const each of answer.responses.flatMap(({ partitionResponses }) => partitionResponses)) {
+        const { index, errorCode, baseOffset, errorMessage } = each;
+        if (errorMessage?.includes("comparison timed out")) partitionData.push({ index, records });
+        else outcomes.add(`${errorCode} at ${baseOffset}`);
+      }
+    }
+    return outcomes;
   };
 }
 

@@ -104,11 +104,18 @@ async function ask<T extends ApiTable>(
   request: object,
 ): Promise<Decoded<T["response"]>> {
   const version = Math.min(api.max, NAMED_MAX.get(api) ?? api.max);
-  const table = { offset: () => undefined, offsets: () => [{ topicId: 7, partition: 0 }] };
+  const offsetsOf = () => ({ at: () => undefined, all: () => [{ topicId: 7, partition: 0 }] });
   const handle = () => Promise.resolve({ errorCode: 0, errorCodes: [] });
   const describeGroup = (groupId: string) => ({ groupId, groupState: "Empty", members: [] });
   const refusalToRead = () => Promise.resolve(undefined);
-  const coordinator = { table, handle, describe: describeGroup, refusalToRead };
+  const coordinator = {
+    table: {},
+    knows: () => true,
+    offsetsOf,
+    handle,
+    describe: describeGroup,
+    refusalToRead,
+  };
   const services = {
     topics: log,
     name: "a",
