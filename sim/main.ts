@@ -137,26 +137,22 @@ async function main(): Promise<number> {
   };
   const counts: Record<string, number> = {};
   let hashes = "";
-  try {
-    for (const options of plan(args)) {
-      const result = await (planted?.run ?? run)(options);
-      total.runs += 1;
-      total.simulatedMs += result.simulatedMs;
-      total.violations += result.violations.length;
-      total.events += result.events;
-      total.appends += result.appends;
-      total.acknowledged += result.acknowledged;
-      total.topicRecords += result.topicRecords;
-      for (const [name, count] of Object.entries(result.counts ?? {})) {
-        counts[name] = (counts[name] ?? 0) + count;
-      }
-      hashes += result.transcript;
-      if (result.violations.length === 0) continue;
-      printFailure(result, options, args);
-      if (!args.keepGoing) break;
+  for (const options of plan(args)) {
+    const result = await (planted?.run ?? run)(options);
+    total.runs += 1;
+    total.simulatedMs += result.simulatedMs;
+    total.violations += result.violations.length;
+    total.events += result.events;
+    total.appends += result.appends;
+    total.acknowledged += result.acknowledged;
+    total.topicRecords += result.topicRecords;
+    for (const [name, count] of Object.entries(result.counts ?? {})) {
+      counts[name] = (counts[name] ?? 0) + count;
     }
-  } finally {
-    await planted?.[Symbol.asyncDispose]();
+    hashes += result.transcript;
+    if (result.violations.length === 0) continue;
+    printFailure(result, options, args);
+    if (!args.keepGoing) break;
   }
   const { user, system } = process.cpuUsage(startedCpu);
   const cpuMinutes = (user + system) / 60e6;

@@ -10,7 +10,7 @@ import { bugTable } from "./table.ts";
 describe("planted bugs", () => {
   for (const bug of BUGS) {
     test(`${bug.name} is found`, async () => {
-      await using simulator = await plant(bug);
+      const simulator = await plant(bug);
       const violations = await findAgain(simulator, bug.foundBy);
       assert.notDeepEqual(
         violations,

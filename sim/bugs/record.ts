@@ -22,7 +22,7 @@ const PAGE = join(import.meta.dirname, "../../docs/planted-bugs.md");
 const TABLE = /\| bug [^]*?\n(?=\n|$)/;
 
 async function stillFinds(mistake: Mistake, finder: Finder): Promise<boolean> {
-  await using simulator = await plant(mistake);
+  const simulator = await plant(mistake);
   return (await findAgain(simulator, finder)).length > 0;
 }
 

@@ -28,7 +28,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
 /** Searches for a bug without its recorded finder: some seeds, then all scripts, then further seeds. */
 export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found | undefined> {
   const stage = stageOf(bug);
-  await using simulator = await plant(bug);
+  const simulator = await plant(bug);
   const started = process.cpuUsage();
   const spent = (): number => {
     const { user, system } = process.cpuUsage(started);

@@ -1,7 +1,7 @@
-import { mkdtemp, readFile, rm, symlink } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile } from "node:fs/promises";
+import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
-import { pathToFileURL } from "node:url";
+import { compileFunction } from "node:vm";
 import { build } from "esbuild";
 import type { RunOptions, RunResult } from "../run.ts";
 import type { Violation } from "../checkers/index.ts";
@@ -25,27 +25,22 @@ interface SimulatorModule {
 }
 
 /** The simulator with a planted bug. */
-export interface PlantedSimulator extends AsyncDisposable {
+export interface PlantedSimulator {
   readonly run: (options: RunOptions) => Promise<RunResult>;
   readonly scenario: (name: string) => Promise<readonly Violation[]>;
 }
 
-/** Bundles the simulator with the bug into one module, and loads it. */
+/**
+ * Bundles the simulator with the bug, and runs the bundle as a function. An imported module would never
+ * be freed, and one process plants all bugs.
+ */
 export async function plant(bug: Mistake): Promise<PlantedSimulator> {
-  const planted = await substituted(bug);
-  const directory = await mkdtemp(join(tmpdir(), "proglog-planted-"));
-  const remove = (): Promise<void> => rm(directory, { recursive: true });
-  try {
-    const outfile = join(directory, "simulator.mjs");
-    await bundle(outfile, join(ROOT, bug.file), planted);
-    // For imports from packages.
-    await symlink(join(ROOT, "node_modules"), join(directory, "node_modules"));
-    const { run, runScenario } = (await import(pathToFileURL(outfile).href)) as SimulatorModule;
-    return { run, scenario: runScenario, [Symbol.asyncDispose]: remove };
-  } catch (error) {
-    await remove();
-    throw error;
-  }
+  const code = await bundle(join(ROOT, bug.file), await substituted(bug));
+  const module = { exports: {} };
+  const load = compileFunction(code, ["module", "require"], { filename: `planted-${bug.name}.js` });
+  Reflect.apply(load, undefined, [module, createRequire(import.meta.url)]);
+  const { run, runScenario } = module.exports as SimulatorModule;
+  return { run, scenario: runScenario };
 }
 
 /** The violations that the recorded finder reports; empty if it no longer finds the bug. */
@@ -61,15 +56,20 @@ export async function findAgain(
   return [];
 }
 
-async function bundle(outfile: string, changed: string, contents: string): Promise<void> {
-  await build({
+async function bundle(changed: string, contents: string): Promise<string> {
+  const { outputFiles } = await build({
     stdin: { contents: ENTRY, resolveDir: ROOT, loader: "ts" },
-    outfile,
+    write: false,
     bundle: true,
     packages: "external",
     keepNames: true,
     platform: "node",
-    format: "esm",
+    format: "cjs",
+    banner: { js: '"use strict";' },
+    define: {
+      "import.meta.url": JSON.stringify(import.meta.url),
+      "import.meta.dirname": JSON.stringify(import.meta.dirname),
+    },
     target: `node${process.versions.node}`,
     logLevel: "silent",
     plugins: [
@@ -83,6 +83,7 @@ async function bundle(outfile: string, changed: string, contents: string): Promi
       },
     ],
   });
+  return outputFiles.map(({ text }) => text).join("");
 }
 
 /** The text of the bug's file with the substitution. */
