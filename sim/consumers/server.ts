@@ -280,7 +280,7 @@ export function failure(caught: unknown): ProglogError {
   const error = ProglogError.from(caught);
   if (error.code === "INTERNAL") {
     queueMicrotask(() => {
-      throw error.cause ?? error;
+      throw error.cause instanceof Error ? error.cause : error;
     });
   }
   return error;

@@ -56,6 +56,10 @@ export class PartitionView implements Reader {
     throw new Error("no simulated group begins at a time");
   }
 
+  isErased(): boolean {
+    throw new Error("simulated erasures remove whole batches, so no record is without content");
+  }
+
   onCommit(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);

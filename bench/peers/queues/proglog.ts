@@ -19,7 +19,7 @@ export async function openProglog({ port }: QueuePlace, name: string): Promise<Q
     publish: (job) => topic.produce(recordOf(job)),
     work(handle, { concurrency, isLoop = false }) {
       const consumer = topic.consumer("bench", RETRIES);
-      const handler = (record: Delivery): void => handle(record.json() as Job);
+      const handler = (record: Delivery): void => handle(record.json<Job>());
       const loop = async (): Promise<void> => {
         for await (const record of consumer) handler(record);
       };

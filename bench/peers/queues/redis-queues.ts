@@ -67,7 +67,10 @@ export async function openGroupMq({ port, folder }: QueuePlace, name: string): P
 }
 
 function handlerOf(handle: (job: Job) => void): Handler {
-  return ({ data }) => Promise.resolve(handle(data));
+  return ({ data }) => {
+    handle(data);
+    return Promise.resolve();
+  };
 }
 
 /** `close` takes longer than the last result, which must not count as time for jobs. */
