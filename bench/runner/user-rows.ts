@@ -15,7 +15,7 @@ export const USER_ROWS: readonly UserRow[] = [
   },
   {
     row: "startTestServer() until the first record of kafkajs",
-    what: "the same by `startTestServer()`, after 0.8 s for Node and imports",
+    what: "the same by `startTestServer()`, without Node's start and imports",
     against: "",
   },
   { row: "memory at rest, against Kafka", what: "memory at rest", against: "Kafka" },
@@ -58,6 +58,26 @@ export const USER_ROWS: readonly UserRow[] = [
     row: "client.produce(), 1 loop, p50",
     what: "one `client.produce()` at a time, p50",
     against: "an fsync and a gRPC round trip",
+  },
+  {
+    row: "consumer, 10000 keys, against pg-boss",
+    what: "`consumer.run()`, 10,000 keys",
+    against: "pg-boss",
+  },
+  {
+    row: "consumer, 10000 keys, against groupmq",
+    what: "`consumer.run()`, 10,000 keys",
+    against: "groupmq",
+  },
+  {
+    row: "consumer, 10000 keys, against BullMQ",
+    what: "`consumer.run()`, 10,000 keys",
+    against: "BullMQ, without order by key",
+  },
+  {
+    row: "consumer, publish to handler, against BullMQ, p50",
+    what: "from append to handler, p50",
+    against: "BullMQ",
   },
   {
     row: "POST /v1/records, 64 connections",

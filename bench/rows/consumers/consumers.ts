@@ -24,8 +24,12 @@ const CONTESTS: readonly Contest[] = [
 /** Each lasts for about a round. pg-boss becomes slower with a longer backlog. */
 const OUR_BACKLOG = 100_000;
 const THEIR_BACKLOG = 2 * KEYS;
-/** Our worker makes one call for up to 64 records, so a round has too few to get their code compiled. */
-const WARM_UP = { concurrency: 4, seconds: 4 } as const;
+/**
+ * V8 needs about 8,000 calls to compile their code. The peers make several for each record, and our worker
+ * one for 64, so it first makes small ones.
+ */
+const WARM_UP = { concurrency: 4, seconds: 25 } as const;
+const WARM_UP_RECORDS = 32_000;
 const UNIT = "records/s";
 
 interface Entrant {
@@ -46,7 +50,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
   };
   try {
     const { side, rounds: ours } = await enter("proglog", OUR_BACKLOG);
-    await side.backlog("warm-up", { records: THEIR_BACKLOG, keys: KEYS }, WARM_UP).run(true);
+    await side.backlog("warm-up", { records: WARM_UP_RECORDS, keys: KEYS }, WARM_UP).run(true);
     const peers: (Entrant | PeerAbsent)[] = [];
     for (const { name } of CONTESTS) peers.push(await enter(name, THEIR_BACKLOG).catch(absence));
     for (let round = 0; round <= pairsOf(context); round++) {
@@ -79,7 +83,7 @@ function resultOf(
   const node = otherNode === undefined ? "" : `, its client on Node ${otherNode}, which it needs`;
   const note =
     `${CONCURRENCY} handlers that do nothing, for up to ${seconds} s a round, until the last result is acknowledged; ` +
-    `a backlog of ${OUR_BACKLOG}, after up to ${WARM_UP.seconds} s of further warm-up; ${name}: of ${THEIR_BACKLOG}, ${settings}${node}; ` +
+    `a backlog of ${OUR_BACKLOG}, after ${WARM_UP_RECORDS} records in small calls as a further warm-up; ${name}: of ${THEIR_BACKLOG}, ${settings}${node}; ` +
     `out of order: ${ours.misordered}, ${name} ${misordered}; ` +
     `processor time a record, client + server: ${String(ours.usage)}, ${name} ${String(usage)}`;
   const ratio = median(ours.rates.map((rate, round) => rate / (rates[round] ?? NaN)));

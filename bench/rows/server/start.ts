@@ -16,6 +16,8 @@ const HALF: Goal = { is: "<=", bound: 0.5 };
 
 /** The time until a new process can work, against release 0.2.0; and the size of the package. */
 async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
+  // With this variable, Node reads all its certificates at each start, which takes longer than an import.
+  delete process.env.NODE_EXTRA_CA_CERTS;
   // Below the checkout, whose packages it needs.
   execFileSync("tar", ["-xzf", RELEASE, "-C", directory]);
   const release = join(directory, "package");
@@ -26,7 +28,7 @@ async function run({ directory, quick }: RowContext): Promise<RowResult[]> {
     what: string,
     measure: (folder: string) => Promise<number>,
   ): Promise<RowResult> => {
-    const note = `${pairs} processes of each version, with the start of Node`;
+    const note = `${pairs} processes of each version, with the start of Node, without NODE_EXTRA_CA_CERTS`;
     const measured = await inPairs(
       pairs,
       () => measure(present),
