@@ -48,7 +48,7 @@ test("kafkajs sees a group of consumers, and can neither change nor join it", as
   assert.deepEqual(await admin.fetchOffsets({ groupId, topics: ["orders"] }), offsets);
 });
 
-test("a name is refused while it is unknown who has it, and a refusal is logged once", async () => {
+test("a name is refused while its kind of group is unknown, and a refusal is logged once", async () => {
   const consumers = {
     table: undefined as ConsumerTable | undefined,
     loaded: () => Promise.reject(new Error("another server leads")),

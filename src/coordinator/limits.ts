@@ -12,7 +12,7 @@ export const groupUsageStepBytes: number = 16 * KiB;
 export const groupTableEveryBytes: number = 1 * MiB;
 /** The pause before a coordinator reads the groups again after a failed append. */
 export const groupReloadPauseMs = 100;
-/** The wait for the stored groups of consumers, before a Kafka client is told to ask again. */
+/** The wait for the stored groups of consumers, before a Kafka client gets an error that it retries. */
 export const consumersLoadWaitMs = 5_000;
 /** The pause before the refusal of a name is logged again, and the names that are logged in that time. */
 export const groupRefusalLogEveryMs = 60_000;
