@@ -89,6 +89,7 @@ export { encodeTexts } from "./records/texts.ts";
 export { ALL_PARTITIONS, partitionOfKey } from "./partitioner.ts";
 export * from "./printable.ts";
 export { located, readable, type ValueReader } from "./records/value.ts";
+export type * from "./server-status.ts";
 export * from "./servers.ts";
 export { largestShare, Shares } from "./shares.ts";
 export { TableUsage } from "./table-usage.ts";

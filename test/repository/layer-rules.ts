@@ -7,6 +7,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   api: ["base"],
   log: ["base", "compression"],
   embedded: ["base", "compression", "log"],
+  archive: ["base", "compression", "log"],
   raft: ["base"],
   gossip: ["base"],
   auth: ["base"],
@@ -28,6 +29,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "compression",
     "api",
     "log",
+    "archive",
     "raft",
     "gossip",
     "auth",
@@ -46,13 +48,14 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   ],
   browser: ["base"],
   testing: ["base", "agent", "client"],
-  cli: ["base", "compression", "api", "auth", "agent", "client", "log", "embedded"],
+  cli: ["base", "compression", "api", "auth", "agent", "client", "log", "embedded", "archive"],
 };
 
 /** The same for the simulator in sim/. */
 export const SIM_MAY_IMPORT: readonly string[] = [
   "base",
   "log",
+  "archive",
   "raft",
   "gossip",
   "groups",

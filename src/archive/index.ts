@@ -1,0 +1,8 @@
+/**
+ * # archive: backups, the continuous archive, and restoring from both
+ *
+ * An archive is one more copy of the committed entries, with segment boundaries of its own. Its
+ * objects never change, except `head`, which is replaced by compare-and-swap.
+ */
+export * as limits from "./limits.ts";
+export type { ListedObject, ObjectBody, ObjectStore, StoredObject } from "./stores/object-store.ts";
