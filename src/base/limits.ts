@@ -187,6 +187,8 @@ export const workOutageWarningMs = 5_000;
 export const workerWarningsMax = 10;
 export const workerWarningsIntervalMs = 60_000;
 
+/** The topics that one request for permissions or for readers names. Their names fit into its header. */
+export const topicsNamedMax = 50;
 /** Pairs of a group and a topic in each of their gauges. Others have a smaller value. */
 export const groupLagSeriesMax: number = 200;
 

@@ -85,6 +85,25 @@ export interface TopicInfo {
   readonly partitions: readonly PartitionInfo[];
 }
 
+/** A topic with the sums over its partitions. */
+export interface TopicTotals extends Omit<TopicInfo, "partitions"> {
+  /** The server stores its own state there, and clients cannot change it. */
+  readonly isInternal: boolean;
+  readonly partitions: number;
+  /** The offsets that can be read. */
+  readonly records: number;
+  /** The offsets that were ever assigned. Two of them give the rate of appends. */
+  readonly appendedRecords: number;
+  /** The approximate size of its records. */
+  readonly sizeBytes: number;
+}
+
+export interface TopicTotalsPage {
+  readonly topics: readonly TopicTotals[];
+  /** There are more topics after the last one. */
+  readonly more: boolean;
+}
+
 export interface PartitionInfo {
   /** The first offset that can be read. */
   readonly lowest: number;

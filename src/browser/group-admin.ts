@@ -1,5 +1,4 @@
 /** Lists, describes and changes consumer groups. */
-import { renamedKeys } from "../base/index.ts";
 import type {
   ConsumerOrder,
   GroupDetails,
@@ -7,9 +6,11 @@ import type {
   GroupPosition,
   GroupSummary,
   ResetPartition,
+  TopicReaders,
 } from "../base/index.ts";
+import { answerOf, type PageOptions, pagePath, topicLists } from "./answers.ts";
 import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
-import { type Json, unreadable } from "./record-json.ts";
+import type { Json } from "./record-json.ts";
 import { refuseUnknownOptions } from "./topic-admin.ts";
 
 export interface GroupsOptions extends SignalOptions {
@@ -54,19 +55,38 @@ const OF_TOPIC = { topic: true, signal: true } as const;
 const OF_RESET = { ...OF_TOPIC, partition: true, to: true, order: true } as const;
 const OF_SKIP = { ...OF_TOPIC, partition: true, offset: true, redriven: true } as const;
 
+export async function groupPage(endpoint: Endpoint, options: PageOptions): Promise<GroupPage> {
+  const json = await endpoint.get(pagePath("/v1/groups", options), options.signal, bodyOf);
+  return answerOf(json, "groups") as GroupPage;
+}
+
 export async function* listGroups(
   endpoint: Endpoint,
-  { prefix = "", signal }: GroupsOptions,
+  { prefix, signal }: GroupsOptions,
 ): AsyncGenerator<GroupSummary, void, undefined> {
-  const query = new URLSearchParams({ prefix });
-  for (;;) {
-    const json = await endpoint.get(`/v1/groups?${query.toString()}`, signal, bodyOf);
-    const { groups, more } = answerOf(json, "groups") as GroupPage;
+  for (let after: string | undefined; ;) {
+    const { groups, more } = await groupPage(endpoint, { prefix, after, signal });
     yield* groups;
     const last = groups.at(-1);
     if (!more || last === undefined) return;
-    query.set("after", last.name);
+    after = last.name;
   }
+}
+
+export async function topicReaders(
+  endpoint: Endpoint,
+  topics: readonly string[],
+  { signal }: SignalOptions,
+): Promise<TopicReaders> {
+  const parts: TopicReaders[] = [];
+  for (const list of topicLists(topics)) {
+    const json = await endpoint.get(`/v1/topics/readers?topics=${list}`, signal, bodyOf);
+    parts.push(answerOf(json, "readers") as TopicReaders);
+  }
+  return {
+    readers: parts.flatMap(({ readers }) => readers),
+    incomplete: parts.flatMap(({ incomplete }) => incomplete),
+  };
 }
 
 export async function describeGroup(
@@ -135,12 +155,4 @@ function toJson(fields: Json): string {
     isInvalid(value) ? String(value) : value,
   ]);
   return JSON.stringify(Object.fromEntries(entries));
-}
-
-/** Without the field `required`, another program has answered. */
-function answerOf(json: Json, required: string): unknown {
-  if (json[required] === undefined) throw unreadable();
-  return renamedKeys(json, (key) =>
-    key.replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase()),
-  );
 }

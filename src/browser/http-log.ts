@@ -13,12 +13,18 @@ import {
   unknownOptions,
 } from "../base/index.ts";
 import type {
+  ClientPermissions,
   GroupDetails,
+  GroupPage,
   GroupSummary,
   ServerInfo,
+  ServerStatus,
   TopicInfo,
   TopicPartition,
+  TopicReaders,
+  TopicTotalsPage,
 } from "../base/index.ts";
+import type { PageOptions } from "./answers.ts";
 import { openConsumer } from "./consumer.ts";
 import {
   bodyOf,
@@ -41,6 +47,7 @@ import {
 } from "./record-json.ts";
 import { type StreamOptions, streamOf } from "./record-stream.ts";
 import { Retries } from "./retries.ts";
+import { permissions, type PermissionsOptions, status } from "./status.ts";
 import * as admin from "./topic-admin.ts";
 import { WholeTopic } from "./whole-topic.ts";
 
@@ -215,6 +222,21 @@ export class HttpLog {
     }
   }
 
+  /** One page of the topics that the page may use, with `default`, and with sums in place of partitions. */
+  topicPage(options: PageOptions = {}): Promise<TopicTotalsPage> {
+    return admin.topicPage(this.#endpoint, options);
+  }
+
+  /** The consumer groups that read these topics, as far as the page may see them, with their lag. */
+  topicReaders(topics: readonly string[], options: SignalOptions = {}): Promise<TopicReaders> {
+    return groups.topicReaders(this.#endpoint, topics, options);
+  }
+
+  /** One page of `groups()`. */
+  groupPage(options: PageOptions = {}): Promise<GroupPage> {
+    return groups.groupPage(this.#endpoint, options);
+  }
+
   /** All consumer groups that the page may see, in the order of their names. */
   groups(options: groups.GroupsOptions = {}): AsyncGenerator<GroupSummary, void, undefined> {
     return groups.listGroups(this.#endpoint, options);
@@ -372,6 +394,16 @@ export class HttpLog {
         servers: servers.map((server: unknown) => listingOf(asObject(server))),
       };
     });
+  }
+
+  /** The members of the cluster, the activity of the server, and warnings. Needs the permission `monitor`. */
+  status(options: SignalOptions = {}): Promise<ServerStatus> {
+    return status(this.#endpoint, options);
+  }
+
+  /** What the access list allows this page. */
+  permissions(options: PermissionsOptions = {}): Promise<ClientPermissions> {
+    return permissions(this.#endpoint, options);
   }
 
   async *#events(

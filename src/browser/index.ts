@@ -28,6 +28,8 @@
  * page's origin with `--http-allow-origin`.
  */
 export {
+  type ArchiveStatus,
+  type ClientPermissions,
   type ClosableStream,
   type Consumer,
   type ConsumerCloseOptions,
@@ -36,21 +38,32 @@ export {
   type ConsumerOrder,
   type ConsumerStart,
   type Delivery,
+  type DurationCounts,
   type ErrorCode,
   type ErrorDetails,
   type GroupDetails,
   type GroupKind,
   type GroupLane,
   type GroupMember,
+  type GroupPage,
   type GroupPartition,
   type GroupPosition,
   type GroupSummary,
   type GroupTopic,
+  type MemberStatus,
   ProglogError,
   type ResetPartition,
   type RunOptions,
+  type ServerActivity,
+  type ServerStatus,
+  type StatusWarning,
   type TopicInfo,
+  type TopicReader,
+  type TopicReaders,
+  type TopicTotals,
+  type TopicTotalsPage,
 } from "../base/index.ts";
+export type { PageOptions } from "./answers.ts";
 export type { BrowserOptions } from "./endpoint.ts";
 export type {
   GroupRedrive,
@@ -80,6 +93,7 @@ export {
   type ReadRecord,
   textOf,
 } from "./record-json.ts";
+export type { PermissionsOptions } from "./status.ts";
 export type { ChangeTopicOptions, CreateTopicOptions } from "./topic-admin.ts";
 export type {
   PartitionAnswer,

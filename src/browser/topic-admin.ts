@@ -4,8 +4,11 @@ import {
   ProglogError,
   type TopicInfo,
   topicSettingNotices,
+  type TopicTotals,
+  type TopicTotalsPage,
   unknownOptions,
 } from "../base/index.ts";
+import { answerOf, type PageOptions, pagePath } from "./answers.ts";
 import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
 import { asObject, type Json, unreadable } from "./record-json.ts";
 
@@ -78,6 +81,23 @@ export async function describeTopic(
   { signal }: SignalOptions,
 ): Promise<TopicInfo> {
   return topicFromJson(await endpoint.get(pathOf("/v1/topics/describe", name), signal, bodyOf));
+}
+
+export async function topicPage(
+  endpoint: Endpoint,
+  options: PageOptions,
+): Promise<TopicTotalsPage> {
+  const path = pagePath("/v1/topics/totals", options);
+  const { topics, more } = await endpoint.get(path, options.signal, bodyOf);
+  if (!Array.isArray(topics)) throw unreadable();
+  return {
+    topics: topics.map((each: unknown) => {
+      // The names of settings stay as they are.
+      const { settings, ...totals } = asObject(each);
+      return { ...(answerOf(totals, "name") as object), settings } as TopicTotals;
+    }),
+    more: more === true,
+  };
 }
 
 export function topicFromJson(topic: Json): TopicInfo {

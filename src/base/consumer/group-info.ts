@@ -29,6 +29,22 @@ export interface GroupPage {
   readonly more: boolean;
 }
 
+/** A group that reads a topic. */
+export interface TopicReader {
+  readonly topic: string;
+  readonly group: string;
+  readonly kind: GroupKind;
+  /** Its lag in that topic. */
+  readonly lagRecords: number;
+}
+
+export interface TopicReaders {
+  /** By topic, in the order of the request, and then by group. */
+  readonly readers: readonly TopicReader[];
+  /** The topics that have more groups than the answer names. */
+  readonly incomplete: readonly string[];
+}
+
 export interface GroupMember {
   readonly id: string;
   /** The name of a static member; null for others. */
