@@ -6,3 +6,6 @@
  */
 export * as limits from "./limits.ts";
 export type { ListedObject, ObjectBody, ObjectStore, StoredObject } from "./stores/object-store.ts";
+export { checkConditions } from "./stores/conditions.ts";
+export { openStore, storeKind, type StoreOptions } from "./stores/open-store.ts";
+export { retrying, type RetryOptions } from "./stores/retry.ts";

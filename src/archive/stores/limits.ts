@@ -1,0 +1,30 @@
+const KiB = 1024;
+const MiB = 1024 * KiB;
+
+/** The shortest and the longest wait before a request to a store is repeated. */
+export const backoffMsMin = 100;
+export const backoffMsMax = 30_000;
+
+/** One read of a file. */
+export const fileChunkBytes: number = MiB;
+/** A partial file that has not changed for this long belongs to a process that has ended. */
+export const partialFileAgeMsMax: number = 60 * 60 * 1000;
+/** Reads of an object that is replaced each time between finding and opening its file. */
+export const replacedReadsMax = 16;
+
+/** A request ends if no byte is sent or received for this long. */
+export const requestIdleMsMax = 30_000;
+/** One write to a connection, so that a slow upload shows progress. */
+export const uploadChunkBytes: number = 256 * KiB;
+/** Below the 20 s or so after which S3 closes an idle connection. */
+export const connectionIdleMsMax = 15_000;
+/** Connections to one S3 endpoint. */
+export const connectionsMax = 32;
+/** An XML answer of S3. A page has 1,000 keys of at most 1 KiB. */
+export const xmlBytesMax: number = 4 * MiB;
+/** S3's limit for one `DeleteObjects`. */
+export const deleteKeysMax = 1000;
+/** The part of a store's own error text that a message quotes. */
+export const quotedCharsMax = 300;
+/** Pages without a key in a row, after which a listing counts as endless. */
+export const emptyPagesMax = 10_000;

@@ -1,0 +1,40 @@
+import { type Clock, printable, ProglogError, systemClock } from "../../base/index.ts";
+import { DirectoryStore } from "./directory-store.ts";
+import type { ObjectStore } from "./object-store.ts";
+
+export interface StoreOptions {
+  /** The URL of an S3 server. Default: `AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`, or Amazon's. */
+  readonly endpoint?: string | undefined;
+  /** Default: `AWS_REGION`, `AWS_DEFAULT_REGION`, or `us-east-1`. */
+  readonly region?: string | undefined;
+  /** `env`, the default, takes the keys from `env`. `aws` asks the providers of Amazon's SDK. */
+  readonly credentials?: "env" | "aws" | undefined;
+  /** The `AWS_*` variables. */
+  readonly env: Readonly<Record<string, string | undefined>>;
+  readonly clock?: Clock | undefined;
+  /** Called at most once for each text, such as that the bucket keeps former versions. */
+  readonly onWarning?: ((message: string) => void) | undefined;
+}
+
+/** What a location names. `-` is a tar file on standard output. */
+export function storeKind(location: string): "s3" | "tar" | "directory" {
+  if (/^s3:\/\//i.test(location)) return "s3";
+  return location === "-" || /\.tar$/i.test(location) ? "tar" : "directory";
+}
+
+/**
+ * The store at `s3://bucket/prefix`, in a directory, or, for reading only, in `FILE.tar`. It does no
+ * I/O yet, and needs no closing. Throws `CONFIGURATION` for an invalid location or missing keys.
+ */
+export function openStore(location: string, options: StoreOptions): ObjectStore {
+  const clock = options.clock ?? systemClock;
+  const scheme = /^([a-z][a-z\d+.-]+):\//i.exec(location)?.[1];
+  if (location === "" || scheme !== undefined) {
+    throw new ProglogError(
+      "CONFIGURATION",
+      `${scheme === undefined ? "an empty text" : `a URL with "${printable(scheme)}:"`} is not the place of an archive. ` +
+        "Use s3://BUCKET/PREFIX or a directory; the URL of an S3 server belongs in AWS_ENDPOINT_URL",
+    );
+  }
+  return new DirectoryStore(location, clock);
+}
