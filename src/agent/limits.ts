@@ -60,3 +60,9 @@ export const pollRepeatMs = 250;
 export const idlePollTicks = 4;
 /** The time that the call of a worker waits for a new leader. */
 export const workLeaderWaitMs = 2_000;
+
+/** The range of `archive-interval`. Each upload is two requests, which a store bills. */
+export const archiveIntervalMsMin = 10;
+export const archiveIntervalMsMax = 3_600_000;
+/** The time that a stopping leader waits for its last upload. */
+export const archiveFlushMsMax = 10_000;

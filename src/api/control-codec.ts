@@ -3,7 +3,7 @@
  * file, the compiler demands its types and its row here, its permission, and its handler in the agent.
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { TopicSettings } from "../base/index.ts";
+import type { ArchiveStatus, TopicSettings } from "../base/index.ts";
 import { CONSUMER_GROUP_METHODS } from "./consumer-group-codec.ts";
 import type { ConsumerGroupMethods } from "./consumer-group-codec.ts";
 import * as wire from "./schemas.ts";
@@ -54,6 +54,8 @@ export interface ClusterStatus {
     /** 0: no limit. */
     readonly retentionTotalBytes: number;
   };
+  /** Absent if the server that answered has no continuous archive. */
+  readonly archive?: ArchiveStatus;
   readonly damaged: boolean;
   readonly members: readonly ClusterMember[];
 }
@@ -306,6 +308,7 @@ function encodeStatus(status: ClusterStatus): Buffer {
     next: BigInt(status.next),
     retention: retentionToWire(status.retention),
     members: status.members.map(memberToWire),
+    ...(status.archive !== undefined && { archive: archiveToWire(status.archive) }),
     ...(storage !== undefined && {
       storage: {
         topics: storage.topics,
@@ -333,6 +336,7 @@ function decodeStatus(bytes: Uint8Array): ClusterStatus {
     next: safe(status.next, "next"),
     retention: retentionFromWire(status.retention),
     members: status.members.map(memberFromWire),
+    ...(status.archive !== undefined && { archive: archiveFromWire(status.archive) }),
     ...(storage !== undefined && {
       storage: {
         topics: storage.topics,
@@ -341,6 +345,31 @@ function decodeStatus(bytes: Uint8Array): ClusterStatus {
         retentionTotalBytes: safe(storage.retentionTotalBytes, "retention_total_bytes"),
       },
     }),
+  };
+}
+
+/** In the order of `ArchiveState`, which begins with 1. */
+const ARCHIVE_STATES = ["standby", "archiving", "retrying", "stopped"] as const;
+
+function archiveToWire(archive: ArchiveStatus): MessageInitShape<typeof wire.ArchiveSchema> {
+  const { location, state, archivedIndex, lagMs, problem } = archive;
+  return {
+    location,
+    state: ARCHIVE_STATES.indexOf(state) + 1,
+    archivedIndex: BigInt(archivedIndex),
+    ...(lagMs !== null && { lagMs: BigInt(Math.max(0, Math.floor(lagMs))) }),
+    problem: problem ?? "",
+  };
+}
+
+function archiveFromWire(archive: wire.Archive): ArchiveStatus {
+  return {
+    location: archive.location,
+    // A state of a later version must not look healthy.
+    state: ARCHIVE_STATES[archive.state - 1] ?? "stopped",
+    archivedIndex: safe(archive.archivedIndex, "archived_index"),
+    lagMs: optional(archive.lagMs, "lag_ms") ?? null,
+    problem: archive.problem || null,
   };
 }
 

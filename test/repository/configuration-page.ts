@@ -60,6 +60,15 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "serfRpcAddr",
     "serfRpcAuth",
   ],
+  "Continuous archive": [
+    "archive",
+    "archiveInterval",
+    "archiveRetention",
+    "archiveRestore",
+    "archiveEndpoint",
+    "archiveRegion",
+    "archiveCredentials",
+  ],
   "Certificates and permissions": [
     "insecure",
     "serverTlsCertFile",
@@ -117,7 +126,7 @@ function prose(text: string): string {
   return text
     .replaceAll("*", "\\*")
     .replaceAll(
-      /--[a-z][a-z-]*|\b(?:PROGLOG|OTEL|CONFIG)_[A-Z_]+|proglog (?:cluster set|kafka-user)/g,
+      /--[a-z][a-z-]*|\b(?:PROGLOG|OTEL|CONFIG|AWS)_[A-Z_]+|proglog (?:cluster set|kafka-user)/g,
       code,
     );
 }

@@ -1,4 +1,4 @@
-import type { Observer, ProglogError } from "../../base/index.ts";
+import type { ArchiveStatus, Observer, ProglogError } from "../../base/index.ts";
 import type { DataDirectory } from "../../log/index.ts";
 import { initialConfiguration } from "../../replica/index.ts";
 import type { Replica, ReplicaTiming, TotalRetentionOptions } from "../../replica/index.ts";
@@ -37,6 +37,8 @@ export interface ClusterOptions {
   /** Checks commands that other servers forward for their clients. Undefined without access control. */
   readonly gate?: Gate | undefined;
   readonly status: Pick<Status, "describe" | "stands">;
+  /** For the answer to `GetStatus`. */
+  readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
   readonly observer: Observer;
   readonly onFailure: (error: ProglogError) => void;
   /** This server was removed from its cluster. */
@@ -73,7 +75,7 @@ export class Cluster {
 
   private constructor(
     data: DataLog,
-    { status, observer, onRemoved, autopilot, gate, ports = {} }: ClusterOptions,
+    { status, observer, onRemoved, autopilot, gate, archiveStatus, ports = {} }: ClusterOptions,
     made: Pick<Cluster, "replica" | "links"> & { readonly addresses: PeerAddresses },
   ) {
     this.replica = made.replica;
@@ -95,6 +97,7 @@ export class Cluster {
       membership: () => this.#membership,
       learn: (member) => made.links.links.learn(member),
       groups: () => this.#groups,
+      archiveStatus,
       gate,
       observer,
       clock: ports.clock,

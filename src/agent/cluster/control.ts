@@ -8,7 +8,13 @@ import type {
   RetentionSettings,
 } from "../../api/index.ts";
 import { membersOf, ProglogError, retentionOf, systemClock } from "../../base/index.ts";
-import type { Clock, ConfigurationMember, Observer, TopicPartition } from "../../base/index.ts";
+import type {
+  ArchiveStatus,
+  Clock,
+  ConfigurationMember,
+  Observer,
+  TopicPartition,
+} from "../../base/index.ts";
 import { partitionNamed } from "../../log/index.ts";
 import { leaderTarget } from "../../replica/index.ts";
 import type { PeerDescription, Replica, ServerDescription } from "../../replica/index.ts";
@@ -42,6 +48,8 @@ export interface AgentControlDeps {
   readonly learn: (member: ConfigurationMember) => void;
   /** Undefined until the ports are created. */
   readonly groups: () => GroupControl | undefined;
+  /** Absent, or returns undefined, without the setting `archive`. */
+  readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
   /** Undefined: every client has all permissions. */
   readonly gate: Gate | undefined;
   readonly observer: Observer;
@@ -251,6 +259,7 @@ export class AgentControl implements ClusterControl {
     const { replica, clusterName, describe } = this.#deps;
     const { term, commitIndex, lastIndex, configuration, damaged } = replica.status;
     const { clusterId, id } = describe();
+    const archive = this.#deps.archiveStatus?.();
     return {
       clusterName,
       clusterId,
@@ -270,6 +279,7 @@ export class AgentControl implements ClusterControl {
         sizeBytes: replica.sizeBytes,
         retentionTotalBytes: replica.retentionTotalBytes,
       },
+      ...(archive !== undefined && { archive }),
       members: membersOf(configuration).map((member) => this.#memberOf(member)),
     };
   }

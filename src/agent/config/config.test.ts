@@ -454,3 +454,21 @@ test("--autopilot-remove-after is at least a minute, and --autopilot-voters-min 
     /--autopilot-voters-min 3 .* set 5 or more/,
   );
 });
+
+test("settings of the archive that cannot take effect are refused", async () => {
+  const archive = "s3://bucket/shop";
+  const cases: readonly (readonly [Record<string, unknown>, RegExp])[] = [
+    [{ archiveRestore: true }, /--archive-restore is given without --archive/],
+    [{ archiveEndpoint: "http://127.0.0.1:1" }, /--archive-endpoint is given without --archive/],
+    [{ archiveCredentials: "aws" }, /--archive-credentials is given without --archive/],
+    [{ archive, archiveRestore: true, startJoinAddrs: "b:1" }, /is for a single server/],
+    [{ archive, archiveInterval: "0" }, /--archive-interval: "0" is not a duration from 10ms/],
+    [{ archive: "/srv/log.TAR" }, /is a tar file/],
+    [{ archive: "/srv/log/archive", dataDir: "/srv/log" }, /is in the data directory/],
+    [{ archive: "bucket/shop", archiveRegion: "eu-west-1" }, /is a directory, but an endpoint/],
+  ];
+  for (const [flags, said] of cases) assert.match(await refusal(loadConfig({ flags })), said);
+  const beside = { archive: "/srv/log-archive", dataDir: "/srv/log", archiveRestore: "true" };
+  assert.equal((await loadConfig({ flags: beside })).archiveInterval, 1_000);
+  assert.equal((await loadConfig({ flags: { archive } })).archive, archive);
+});

@@ -1,6 +1,7 @@
 import { existsSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { homedir } from "node:os";
+import { resolve, sep } from "node:path";
 import { asMeant, decodeText, nearest, pathAsMeant, ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { keyOf, SETTINGS, variableOf } from "./settings.ts";
@@ -49,6 +50,8 @@ const REQUIRED_WITH: readonly (readonly [SettingName, SettingName])[] = [
   ["peerTlsCaFile", "peerTlsCertFile"],
   ["peerTlsCertFile", "serverTlsCaFile"],
   ["aclModelFile", "aclPolicyFile"],
+  ["archiveEndpoint", "archive"],
+  ["archiveRegion", "archive"],
 ];
 
 const NAMES = Object.keys(SETTINGS) as SettingName[];
@@ -299,6 +302,7 @@ function checkTogether(config: AgentConfig, problems: string[]): void {
     );
   }
   problems.push(...advertisedProblems(config), ...autopilotProblems(config));
+  problems.push(...archiveProblems(config));
   for (const other of ["rpcPort", "httpPort", "externalPort"] as const) {
     if (config.healthPort === 0 || config.healthPort === "auto") continue;
     if (config.healthPort !== config[other]) continue;
@@ -344,6 +348,46 @@ function autopilotProblems(config: AgentConfig): string[] {
     problems.push(
       `--autopilot-voters-min ${autopilotVotersMin} is less than the number of voters that the ` +
         `cluster begins with: set ${least} or more`,
+    );
+  }
+  return problems;
+}
+
+function archiveProblems(config: AgentConfig): string[] {
+  const { archive, archiveRestore, archiveCredentials, dataDir } = config;
+  const problems: string[] = [];
+  if (archiveRestore && archive === "") {
+    problems.push("--archive-restore is given without --archive: set both");
+  }
+  // A new server of a cluster must get the log from the others. A take-over would end their archiving.
+  if (archiveRestore && hasOthers(config)) {
+    problems.push(
+      "--archive-restore is for a single server, but --start-join-addrs names others: remove one of " +
+        "them. To restore a cluster, use proglog restore --take-over",
+    );
+  }
+  if (archiveCredentials !== "env" && archive === "") {
+    problems.push("--archive-credentials is given without --archive: set both");
+  }
+  if (archive === "" || archive.includes("://")) return problems;
+  if (archive === "-" || /\.tar$/i.test(archive)) {
+    problems.push(
+      `--archive ${archive} is a tar file, which cannot be continued: use s3://bucket/prefix or a directory`,
+    );
+  }
+  if (`${resolve(archive)}${sep}`.startsWith(`${resolve(dataDir)}${sep}`)) {
+    problems.push(
+      `--archive ${archive} is in the data directory, and would be lost with it: use another disk`,
+    );
+  }
+  if (
+    config.archiveEndpoint !== "" ||
+    config.archiveRegion !== "" ||
+    archiveCredentials !== "env"
+  ) {
+    problems.push(
+      `--archive ${archive} is a directory, but an endpoint, a region or credentials for S3 are set: ` +
+        "write s3://bucket/prefix, or remove them",
     );
   }
   return problems;

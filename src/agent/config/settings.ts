@@ -86,6 +86,16 @@ export interface AgentConfig {
   readonly scrubBytesPerSecond: number;
   /** 0: no limit. */
   readonly catchUpBytesPerSecond: number;
+  /** `s3://bucket/prefix` or a directory. Empty: none. */
+  readonly archive: string;
+  /** In milliseconds, both. */
+  readonly archiveInterval: number;
+  readonly archiveRetention: number;
+  readonly archiveRestore: boolean;
+  /** Empty: as the variables of AWS say. */
+  readonly archiveEndpoint: string;
+  readonly archiveRegion: string;
+  readonly archiveCredentials: "env" | "aws";
   readonly logLevel: LogLevel;
   /** `auto`: text on a terminal, JSON elsewhere. */
   readonly logFormat: "auto" | "json" | "text";
@@ -476,6 +486,59 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.bytes(0),
     fallback: () => limits.catchUpBytesPerSecond,
     fallbackText: "32MiB",
+  },
+  archive: {
+    argument: "<location>",
+    description:
+      "copy all committed records to s3://bucket/prefix, or to a directory that all servers share; " +
+      "give all servers the same",
+    schema: values.optionalText("s3://bucket/prefix or a directory"),
+    isPath: true,
+    fallback: () => "",
+    fallbackText: "none",
+  },
+  archiveInterval: {
+    argument: "<duration>",
+    description:
+      "time between uploads of new records; if all disks are lost, so are the records of about this time",
+    schema: values.durationBetween(limits.archiveIntervalMsMin, limits.archiveIntervalMsMax),
+    fallback: () => 1_000,
+    fallbackText: "1s",
+  },
+  archiveRetention: {
+    argument: "<duration>",
+    description:
+      "how far back a restore can go; records that the log still has stay in the archive at any age",
+    schema: values.duration,
+    fallback: () => 7 * 86_400_000,
+    fallbackText: "7d",
+  },
+  archiveRestore: {
+    description:
+      "with an empty data directory, restore the archive and continue it; only for a single server",
+    schema: values.flag,
+    fallback: () => false,
+  },
+  archiveEndpoint: {
+    argument: "<url>",
+    description: "URL of the S3 service",
+    schema: values.optionalText("a URL"),
+    fallback: () => "",
+    fallbackText: "AWS_ENDPOINT_URL, or that of AWS",
+  },
+  archiveRegion: {
+    argument: "<region>",
+    description: "region of the bucket",
+    schema: values.optionalText("a region"),
+    fallback: () => "",
+    fallbackText: "AWS_REGION",
+  },
+  archiveCredentials: {
+    argument: "<env|aws>",
+    description:
+      "env: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; aws: also roles of pods, containers and instances",
+    schema: values.oneOf("env", "aws"),
+    fallback: () => "env",
   },
   logLevel: {
     argument: "<debug|info|warn|error>",

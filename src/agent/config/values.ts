@@ -167,6 +167,13 @@ export const duration: ValueSchema<number> = value(
   (given) => withUnit(given, MILLISECONDS),
 );
 
+export function durationBetween(msMin: number, msMax: number): ValueSchema<number> {
+  return value(`a duration from ${msMin}ms to ${msMax / 1_000}s`, (given) => {
+    const ms = atLeastOrNothing(withUnit(given, MILLISECONDS), msMin);
+    return ms === undefined || ms > msMax ? undefined : ms;
+  });
+}
+
 function withUnit(given: unknown, units: Readonly<Record<string, number>>): number | undefined {
   if (typeof given !== "string") return wholeNumber(given);
   const match = /^(\d+(?:\.\d+)?) ?([A-Za-z]*)$/.exec(given);

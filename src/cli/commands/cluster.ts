@@ -182,6 +182,7 @@ function showStatus({ out }: Context, status: ClusterStatus): void {
   );
   out.line(retentionLine(status.retention));
   if (status.storage !== undefined) out.line(storageLine(status.storage));
+  if (status.archive !== undefined) out.line(archiveLine(status.archive));
   if (status.damaged) out.line(`${answeredBy} has damaged data, which is being repaired`);
   out.line("");
   out.line(table([HEADINGS, ...status.members.map(row)]));
@@ -206,6 +207,13 @@ function storageLine(storage: NonNullable<ClusterStatus["storage"]>): string {
       ? "no limit"
       : `limited to ${retentionTotalBytes} bytes by retention-total-bytes`;
   return `all topics: ${topics} with ${counted(partitions, "partition")}, ${sizeBytes} bytes, ${limit}`;
+}
+
+function archiveLine(archive: NonNullable<ClusterStatus["archive"]>): string {
+  const { location, state, archivedIndex, lagMs, problem } = archive;
+  const behind = lagMs === null ? "" : `, ${lagMs} ms behind`;
+  const why = problem === null ? "" : `: ${problem}`;
+  return `archive ${location} has index ${archivedIndex}${behind}, ${state}${why}`;
 }
 
 /** `from` is undefined if the former lowest offset is not known. */

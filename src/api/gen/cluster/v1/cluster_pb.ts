@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file cluster/v1/cluster.proto.
  */
 export const file_cluster_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhIKCnJlcGxpY2FfaWQYAiABKAQSJAoEcm9sZRgDIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYBCABKAgSEAoIcnBjX2FkZHIYBSABKAkSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAkivgIKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIMCgR0ZXJtGAUgASgEEhQKDGNvbW1pdF9pbmRleBgGIAEoBBISCgpsYXN0X2luZGV4GAcgASgEEg4KBmxvd2VzdBgIIAEoBBIMCgRuZXh0GAkgASgEEigKCXJldGVudGlvbhgKIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uEg8KB2RhbWFnZWQYCyABKAgSIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyEiQKB3N0b3JhZ2UYDSABKAsyEy5jbHVzdGVyLnYxLlN0b3JhZ2UiYAoHU3RvcmFnZRIOCgZ0b3BpY3MYASABKA0SEgoKcGFydGl0aW9ucxgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEh0KFXJldGVudGlvbl90b3RhbF9ieXRlcxgEIAEoBCI0ChlUcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0EgoKAnRvGAEgASgJEgsKA2xvZxgKIAEoCSIsChpUcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRIOCgZsZWFkZXIYASABKAkiLQoQQWRkTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSI3ChFBZGRNZW1iZXJSZXNwb25zZRIiCgZtZW1iZXIYASABKAsyEi5jbHVzdGVyLnYxLk1lbWJlciI/ChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgSCwoDbG9nGAogASgJIhYKFFJlbW92ZU1lbWJlclJlc3BvbnNlIrQBChJDcmVhdGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEj4KCHNldHRpbmdzGAMgAygLMiwuY2x1c3Rlci52MS5DcmVhdGVUb3BpY1JlcXVlc3QuU2V0dGluZ3NFbnRyeRILCgNsb2cYCiABKAkaLwoNU2V0dGluZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIhUKE0NyZWF0ZVRvcGljUmVzcG9uc2UirgEKD1NldFRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SOwoIc2V0dGluZ3MYAyADKAsyKS5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdC5TZXR0aW5nc0VudHJ5EgsKA2xvZxgKIAEoCRovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiEgoQU2V0VG9waWNSZXNwb25zZSJEChJEZWxldGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRITCgt0b3BpY19lcG9jaBgCIAEoBBILCgNsb2cYCiABKAkiFQoTRGVsZXRlVG9waWNSZXNwb25zZSKAAQoTU2V0UmV0ZW50aW9uUmVxdWVzdBIcCg9yZXRlbnRpb25fYnl0ZXMYASABKARIAIgBARIZCgxyZXRlbnRpb25fbXMYAiABKARIAYgBARILCgNsb2cYCiABKAlCEgoQX3JldGVudGlvbl9ieXRlc0IPCg1fcmV0ZW50aW9uX21zIkAKFFNldFJldGVudGlvblJlc3BvbnNlEigKCXJldGVudGlvbhgBIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uIkUKE0RlbGV0ZUJlZm9yZVJlcXVlc3QSDgoGb2Zmc2V0GAEgASgEEgsKA2xvZxgKIAEoCRIRCglwYXJ0aXRpb24YFCABKA0iJgoURGVsZXRlQmVmb3JlUmVzcG9uc2USDgoGbG93ZXN0GAEgASgEIk8KE0VyYXNlUmVjb3Jkc1JlcXVlc3QSDAoEZnJvbRgBIAEoBBIKCgJ0bxgCIAEoBBILCgNsb2cYCiABKAkSEQoJcGFydGl0aW9uGBQgASgNIhYKFEVyYXNlUmVjb3Jkc1Jlc3BvbnNlIl0KEUxpc3RHcm91cHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRISCgVhZnRlchgCIAEoCUgAiAEBEg0KBWxpbWl0GAMgASgNEgsKA2xvZxgKIAEoCUIICgZfYWZ0ZXIiTAoSTGlzdEdyb3Vwc1Jlc3BvbnNlEigKBmdyb3VwcxgBIAMoCzIYLmNsdXN0ZXIudjEuR3JvdXBTdW1tYXJ5EgwKBG1vcmUYAiABKAgixgEKDEdyb3VwU3VtbWFyeRIMCgRuYW1lGAEgASgJEg0KBXN0YXRlGAIgASgJEg8KB21lbWJlcnMYAyABKA0SEwoLbGFnX3JlY29yZHMYBCABKAQSDQoFb3duZXIYBSABKAkSEgoKc2l6ZV9ieXRlcxgGIAEoDRIjCgRraW5kGAcgASgOMhUuY2x1c3Rlci52MS5Hcm91cEtpbmQSFQoNd2FpdGluZ19sYW5lcxgIIAEoDRIUCgxkZWFkX3JlY29yZHMYCSABKAQiMgoURGVzY3JpYmVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSCwoDbG9nGAogASgJIpgCChVEZXNjcmliZUdyb3VwUmVzcG9uc2USDAoEbmFtZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRIVCg1wcm90b2NvbF90eXBlGAMgASgJEhMKC2xhZ19yZWNvcmRzGAQgASgEEigKB21lbWJlcnMYBSADKAsyFy5jbHVzdGVyLnYxLkdyb3VwTWVtYmVyEi4KCnBhcnRpdGlvbnMYBiADKAsyGi5jbHVzdGVyLnYxLkdyb3VwUGFydGl0aW9uEg8KB29taXR0ZWQYByABKA0SIwoEa2luZBgIIAEoDjIVLmNsdXN0ZXIudjEuR3JvdXBLaW5kEiYKBnRvcGljcxgJIAMoCzIWLmNsdXN0ZXIudjEuR3JvdXBUb3BpYyKAAgoKR3JvdXBUb3BpYxINCgV0b3BpYxgBIAEoCRIlCgVvcmRlchgCIAEoDjIWLmNsdXN0ZXIudjEuR3JvdXBPcmRlchIPCgd3b3JrZXJzGAMgAygJEhMKC2xhZ19yZWNvcmRzGAQgASgEEhYKDmxlYXNlZF9yZWNvcmRzGAUgASgEEhUKDXdhaXRpbmdfbGFuZXMYBiABKA0SEgoKZGVhZF90b3BpYxgHIAEoCRIUCgxkZWFkX3JlY29yZHMYCCABKAQSFwoPc2tpcHBlZF9yZWNvcmRzGAkgASgEEiQKBWxhbmVzGAogAygLMhUuY2x1c3Rlci52MS5Hcm91cExhbmUitAEKCUdyb3VwTGFuZRIRCglwYXJ0aXRpb24YASABKA0SDgoGb2Zmc2V0GAIgASgEEhAKCHJlZHJpdmVuGAMgASgIEhMKBndvcmtlchgEIAEoCUgAiAEBEhAKCGZhaWx1cmVzGAUgASgNEhAKCGV4cGlyaWVzGAYgASgNEg8KB3dhaXRfbXMYByABKAQSDgoGYWdlX21zGAggASgEEg0KBWVycm9yGAkgASgJQgkKB193b3JrZXIiawoLR3JvdXBNZW1iZXISCgoCaWQYASABKAkSGAoLaW5zdGFuY2VfaWQYAiABKAlIAIgBARIRCgljbGllbnRfaWQYAyABKAkSEwoLY2xpZW50X2hvc3QYBCABKAlCDgoMX2luc3RhbmNlX2lkItEBCg5Hcm91cFBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SFgoJY29tbWl0dGVkGAMgASgESACIAQESCwoDZW5kGAQgASgEEhgKC2xhZ19yZWNvcmRzGAUgASgESAGIAQESEwoGbWVtYmVyGAYgASgJSAKIAQESFAoHcHJvYmxlbRgHIAEoCUgDiAEBQgwKCl9jb21taXR0ZWRCDgoMX2xhZ19yZWNvcmRzQgkKB19tZW1iZXJCCgoIX3Byb2JsZW0i6gEKEVJlc2V0R3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoDUgBiAEBEi0KCHBvc2l0aW9uGAQgASgOMhkuY2x1c3Rlci52MS5Hcm91cFBvc2l0aW9uSAASEAoGb2Zmc2V0GAUgASgESAASFgoMdGltZXN0YW1wX21zGAYgASgESAASJQoFb3JkZXIYByABKA4yFi5jbHVzdGVyLnYxLkdyb3VwT3JkZXISCwoDbG9nGAogASgJQgQKAnRvQgwKCl9wYXJ0aXRpb24iUwoSUmVzZXRHcm91cFJlc3BvbnNlEi4KCnBhcnRpdGlvbnMYASADKAsyGi5jbHVzdGVyLnYxLlJlc2V0UGFydGl0aW9uEg0KBXRvcGljGAIgASgJIl8KDlJlc2V0UGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIXCgpvbGRfb2Zmc2V0GAIgASgESACIAQESEgoKbmV3X29mZnNldBgDIAEoBEINCgtfb2xkX29mZnNldCIwChJEZWxldGVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSCwoDbG9nGAogASgJIhUKE0RlbGV0ZUdyb3VwUmVzcG9uc2UiQAoTUmVkcml2ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRILCgNsb2cYCiABKAkiNgoUUmVkcml2ZUdyb3VwUmVzcG9uc2USDQoFdG9waWMYASABKAkSDwoHcmVjb3JkcxgCIAEoBCKWAQoRU2tpcFJlY29yZFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgNSACIAQESEwoGb2Zmc2V0GAQgASgESAGIAQESEAoIcmVkcml2ZW4YBSABKAgSCwoDbG9nGAogASgJQgwKCl9wYXJ0aXRpb25CCQoHX29mZnNldCIoChJTa2lwUmVjb3JkUmVzcG9uc2USEgoKZGVhZF90b3BpYxgBIAEoCSpZCgpNZW1iZXJSb2xlEhsKF01FTUJFUl9ST0xFX1VOU1BFQ0lGSUVEEAASFQoRTUVNQkVSX1JPTEVfVk9URVIQARIXChNNRU1CRVJfUk9MRV9MRUFSTkVSEAIqVgoJR3JvdXBLaW5kEhoKFkdST1VQX0tJTkRfVU5TUEVDSUZJRUQQABIUChBHUk9VUF9LSU5EX0tBRktBEAESFwoTR1JPVVBfS0lORF9DT05TVU1FUhACKm8KCkdyb3VwT3JkZXISGwoXR1JPVVBfT1JERVJfVU5TUEVDSUZJRUQQABITCg9HUk9VUF9PUkRFUl9LRVkQARIZChVHUk9VUF9PUkRFUl9QQVJUSVRJT04QAhIUChBHUk9VUF9PUkRFUl9OT05FEAMqegoNR3JvdXBQb3NpdGlvbhIeChpHUk9VUF9QT1NJVElPTl9VTlNQRUNJRklFRBAAEhgKFEdST1VQX1BPU0lUSU9OX1NUQVJUEAESFgoSR1JPVVBfUE9TSVRJT05fRU5EEAISFwoTR1JPVVBfUE9TSVRJT05fTk9ORRADMrUKCgdDbHVzdGVyEkoKCUdldFN0YXR1cxIcLmNsdXN0ZXIudjEuR2V0U3RhdHVzUmVxdWVzdBodLmNsdXN0ZXIudjEuR2V0U3RhdHVzUmVzcG9uc2UiABJlChJUcmFuc2ZlckxlYWRlcnNoaXASJS5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJi5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlIgASSgoJQWRkTWVtYmVyEhwuY2x1c3Rlci52MS5BZGRNZW1iZXJSZXF1ZXN0Gh0uY2x1c3Rlci52MS5BZGRNZW1iZXJSZXNwb25zZSIAElMKDFJlbW92ZU1lbWJlchIfLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBogLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVzcG9uc2UiABJQCgtDcmVhdGVUb3BpYxIeLmNsdXN0ZXIudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8uY2x1c3Rlci52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlIgASRwoIU2V0VG9waWMSGy5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdBocLmNsdXN0ZXIudjEuU2V0VG9waWNSZXNwb25zZSIAElAKC0RlbGV0ZVRvcGljEh4uY2x1c3Rlci52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5jbHVzdGVyLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2UiABJTCgxTZXRSZXRlbnRpb24SHy5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlcXVlc3QaIC5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlc3BvbnNlIgASUwoMRGVsZXRlQmVmb3JlEh8uY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXF1ZXN0GiAuY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXNwb25zZSIAElMKDEVyYXNlUmVjb3JkcxIfLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVxdWVzdBogLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVzcG9uc2UiABJNCgpMaXN0R3JvdXBzEh0uY2x1c3Rlci52MS5MaXN0R3JvdXBzUmVxdWVzdBoeLmNsdXN0ZXIudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgASVgoNRGVzY3JpYmVHcm91cBIgLmNsdXN0ZXIudjEuRGVzY3JpYmVHcm91cFJlcXVlc3QaIS5jbHVzdGVyLnYxLkRlc2NyaWJlR3JvdXBSZXNwb25zZSIAEk0KClJlc2V0R3JvdXASHS5jbHVzdGVyLnYxLlJlc2V0R3JvdXBSZXF1ZXN0Gh4uY2x1c3Rlci52MS5SZXNldEdyb3VwUmVzcG9uc2UiABJQCgtEZWxldGVHcm91cBIeLmNsdXN0ZXIudjEuRGVsZXRlR3JvdXBSZXF1ZXN0Gh8uY2x1c3Rlci52MS5EZWxldGVHcm91cFJlc3BvbnNlIgASUwoMUmVkcml2ZUdyb3VwEh8uY2x1c3Rlci52MS5SZWRyaXZlR3JvdXBSZXF1ZXN0GiAuY2x1c3Rlci52MS5SZWRyaXZlR3JvdXBSZXNwb25zZSIAEk0KClNraXBSZWNvcmQSHS5jbHVzdGVyLnYxLlNraXBSZWNvcmRSZXF1ZXN0Gh4uY2x1c3Rlci52MS5Ta2lwUmVjb3JkUmVzcG9uc2UiAGIGcHJvdG8z");
+  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhIKCnJlcGxpY2FfaWQYAiABKAQSJAoEcm9sZRgDIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYBCABKAgSEAoIcnBjX2FkZHIYBSABKAkSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAki5AIKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIMCgR0ZXJtGAUgASgEEhQKDGNvbW1pdF9pbmRleBgGIAEoBBISCgpsYXN0X2luZGV4GAcgASgEEg4KBmxvd2VzdBgIIAEoBBIMCgRuZXh0GAkgASgEEigKCXJldGVudGlvbhgKIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uEg8KB2RhbWFnZWQYCyABKAgSIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyEiQKB3N0b3JhZ2UYDSABKAsyEy5jbHVzdGVyLnYxLlN0b3JhZ2USJAoHYXJjaGl2ZRgOIAEoCzITLmNsdXN0ZXIudjEuQXJjaGl2ZSKNAQoHQXJjaGl2ZRIQCghsb2NhdGlvbhgBIAEoCRInCgVzdGF0ZRgCIAEoDjIYLmNsdXN0ZXIudjEuQXJjaGl2ZVN0YXRlEhYKDmFyY2hpdmVkX2luZGV4GAMgASgEEhMKBmxhZ19tcxgEIAEoBEgAiAEBEg8KB3Byb2JsZW0YBSABKAlCCQoHX2xhZ19tcyJgCgdTdG9yYWdlEg4KBnRvcGljcxgBIAEoDRISCgpwYXJ0aXRpb25zGAIgASgNEhIKCnNpemVfYnl0ZXMYAyABKAQSHQoVcmV0ZW50aW9uX3RvdGFsX2J5dGVzGAQgASgEIjQKGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSCgoCdG8YASABKAkSCwoDbG9nGAogASgJIiwKGlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEg4KBmxlYWRlchgBIAEoCSItChBBZGRNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSCwoDbG9nGAogASgJIjcKEUFkZE1lbWJlclJlc3BvbnNlEiIKBm1lbWJlchgBIAEoCzISLmNsdXN0ZXIudjEuTWVtYmVyIj8KE1JlbW92ZU1lbWJlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRINCgVmb3JjZRgCIAEoCBILCgNsb2cYCiABKAkiFgoUUmVtb3ZlTWVtYmVyUmVzcG9uc2UitAEKEkNyZWF0ZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SPgoIc2V0dGluZ3MYAyADKAsyLC5jbHVzdGVyLnYxLkNyZWF0ZVRvcGljUmVxdWVzdC5TZXR0aW5nc0VudHJ5EgsKA2xvZxgKIAEoCRovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiFQoTQ3JlYXRlVG9waWNSZXNwb25zZSKuAQoPU2V0VG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSEgoKcGFydGl0aW9ucxgCIAEoDRI7CghzZXR0aW5ncxgDIAMoCzIpLmNsdXN0ZXIudjEuU2V0VG9waWNSZXF1ZXN0LlNldHRpbmdzRW50cnkSCwoDbG9nGAogASgJGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASISChBTZXRUb3BpY1Jlc3BvbnNlIkQKEkRlbGV0ZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhMKC3RvcGljX2Vwb2NoGAIgASgEEgsKA2xvZxgKIAEoCSIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIoABChNTZXRSZXRlbnRpb25SZXF1ZXN0EhwKD3JldGVudGlvbl9ieXRlcxgBIAEoBEgAiAEBEhkKDHJldGVudGlvbl9tcxgCIAEoBEgBiAEBEgsKA2xvZxgKIAEoCUISChBfcmV0ZW50aW9uX2J5dGVzQg8KDV9yZXRlbnRpb25fbXMiQAoUU2V0UmV0ZW50aW9uUmVzcG9uc2USKAoJcmV0ZW50aW9uGAEgASgLMhUuY2x1c3Rlci52MS5SZXRlbnRpb24iRQoTRGVsZXRlQmVmb3JlUmVxdWVzdBIOCgZvZmZzZXQYASABKAQSCwoDbG9nGAogASgJEhEKCXBhcnRpdGlvbhgUIAEoDSImChREZWxldGVCZWZvcmVSZXNwb25zZRIOCgZsb3dlc3QYASABKAQiTwoTRXJhc2VSZWNvcmRzUmVxdWVzdBIMCgRmcm9tGAEgASgEEgoKAnRvGAIgASgEEgsKA2xvZxgKIAEoCRIRCglwYXJ0aXRpb24YFCABKA0iFgoURXJhc2VSZWNvcmRzUmVzcG9uc2UiXQoRTGlzdEdyb3Vwc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhIKBWFmdGVyGAIgASgJSACIAQESDQoFbGltaXQYAyABKA0SCwoDbG9nGAogASgJQggKBl9hZnRlciJMChJMaXN0R3JvdXBzUmVzcG9uc2USKAoGZ3JvdXBzGAEgAygLMhguY2x1c3Rlci52MS5Hcm91cFN1bW1hcnkSDAoEbW9yZRgCIAEoCCLGAQoMR3JvdXBTdW1tYXJ5EgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHbWVtYmVycxgDIAEoDRITCgtsYWdfcmVjb3JkcxgEIAEoBBINCgVvd25lchgFIAEoCRISCgpzaXplX2J5dGVzGAYgASgNEiMKBGtpbmQYByABKA4yFS5jbHVzdGVyLnYxLkdyb3VwS2luZBIVCg13YWl0aW5nX2xhbmVzGAggASgNEhQKDGRlYWRfcmVjb3JkcxgJIAEoBCIyChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkimAIKFURlc2NyaWJlR3JvdXBSZXNwb25zZRIMCgRuYW1lGAEgASgJEg0KBXN0YXRlGAIgASgJEhUKDXByb3RvY29sX3R5cGUYAyABKAkSEwoLbGFnX3JlY29yZHMYBCABKAQSKAoHbWVtYmVycxgFIAMoCzIXLmNsdXN0ZXIudjEuR3JvdXBNZW1iZXISLgoKcGFydGl0aW9ucxgGIAMoCzIaLmNsdXN0ZXIudjEuR3JvdXBQYXJ0aXRpb24SDwoHb21pdHRlZBgHIAEoDRIjCgRraW5kGAggASgOMhUuY2x1c3Rlci52MS5Hcm91cEtpbmQSJgoGdG9waWNzGAkgAygLMhYuY2x1c3Rlci52MS5Hcm91cFRvcGljIoACCgpHcm91cFRvcGljEg0KBXRvcGljGAEgASgJEiUKBW9yZGVyGAIgASgOMhYuY2x1c3Rlci52MS5Hcm91cE9yZGVyEg8KB3dvcmtlcnMYAyADKAkSEwoLbGFnX3JlY29yZHMYBCABKAQSFgoObGVhc2VkX3JlY29yZHMYBSABKAQSFQoNd2FpdGluZ19sYW5lcxgGIAEoDRISCgpkZWFkX3RvcGljGAcgASgJEhQKDGRlYWRfcmVjb3JkcxgIIAEoBBIXCg9za2lwcGVkX3JlY29yZHMYCSABKAQSJAoFbGFuZXMYCiADKAsyFS5jbHVzdGVyLnYxLkdyb3VwTGFuZSK0AQoJR3JvdXBMYW5lEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQSEAoIcmVkcml2ZW4YAyABKAgSEwoGd29ya2VyGAQgASgJSACIAQESEAoIZmFpbHVyZXMYBSABKA0SEAoIZXhwaXJpZXMYBiABKA0SDwoHd2FpdF9tcxgHIAEoBBIOCgZhZ2VfbXMYCCABKAQSDQoFZXJyb3IYCSABKAlCCQoHX3dvcmtlciJrCgtHcm91cE1lbWJlchIKCgJpZBgBIAEoCRIYCgtpbnN0YW5jZV9pZBgCIAEoCUgAiAEBEhEKCWNsaWVudF9pZBgDIAEoCRITCgtjbGllbnRfaG9zdBgEIAEoCUIOCgxfaW5zdGFuY2VfaWQi0QEKDkdyb3VwUGFydGl0aW9uEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIWCgljb21taXR0ZWQYAyABKARIAIgBARILCgNlbmQYBCABKAQSGAoLbGFnX3JlY29yZHMYBSABKARIAYgBARITCgZtZW1iZXIYBiABKAlIAogBARIUCgdwcm9ibGVtGAcgASgJSAOIAQFCDAoKX2NvbW1pdHRlZEIOCgxfbGFnX3JlY29yZHNCCQoHX21lbWJlckIKCghfcHJvYmxlbSLqAQoRUmVzZXRHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgNSAGIAQESLQoIcG9zaXRpb24YBCABKA4yGS5jbHVzdGVyLnYxLkdyb3VwUG9zaXRpb25IABIQCgZvZmZzZXQYBSABKARIABIWCgx0aW1lc3RhbXBfbXMYBiABKARIABIlCgVvcmRlchgHIAEoDjIWLmNsdXN0ZXIudjEuR3JvdXBPcmRlchILCgNsb2cYCiABKAlCBAoCdG9CDAoKX3BhcnRpdGlvbiJTChJSZXNldEdyb3VwUmVzcG9uc2USLgoKcGFydGl0aW9ucxgBIAMoCzIaLmNsdXN0ZXIudjEuUmVzZXRQYXJ0aXRpb24SDQoFdG9waWMYAiABKAkiXwoOUmVzZXRQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgNEhcKCm9sZF9vZmZzZXQYAiABKARIAIgBARISCgpuZXdfb2Zmc2V0GAMgASgEQg0KC19vbGRfb2Zmc2V0IjAKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkiFQoTRGVsZXRlR3JvdXBSZXNwb25zZSJAChNSZWRyaXZlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEgsKA2xvZxgKIAEoCSI2ChRSZWRyaXZlR3JvdXBSZXNwb25zZRINCgV0b3BpYxgBIAEoCRIPCgdyZWNvcmRzGAIgASgEIpYBChFTa2lwUmVjb3JkUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYXJ0aXRpb24YAyABKA1IAIgBARITCgZvZmZzZXQYBCABKARIAYgBARIQCghyZWRyaXZlbhgFIAEoCBILCgNsb2cYCiABKAlCDAoKX3BhcnRpdGlvbkIJCgdfb2Zmc2V0IigKElNraXBSZWNvcmRSZXNwb25zZRISCgpkZWFkX3RvcGljGAEgASgJKlkKCk1lbWJlclJvbGUSGwoXTUVNQkVSX1JPTEVfVU5TUEVDSUZJRUQQABIVChFNRU1CRVJfUk9MRV9WT1RFUhABEhcKE01FTUJFUl9ST0xFX0xFQVJORVIQAiqcAQoMQXJjaGl2ZVN0YXRlEh0KGUFSQ0hJVkVfU1RBVEVfVU5TUEVDSUZJRUQQABIZChVBUkNISVZFX1NUQVRFX1NUQU5EQlkQARIbChdBUkNISVZFX1NUQVRFX0FSQ0hJVklORxACEhoKFkFSQ0hJVkVfU1RBVEVfUkVUUllJTkcQAxIZChVBUkNISVZFX1NUQVRFX1NUT1BQRUQQBCpWCglHcm91cEtpbmQSGgoWR1JPVVBfS0lORF9VTlNQRUNJRklFRBAAEhQKEEdST1VQX0tJTkRfS0FGS0EQARIXChNHUk9VUF9LSU5EX0NPTlNVTUVSEAIqbwoKR3JvdXBPcmRlchIbChdHUk9VUF9PUkRFUl9VTlNQRUNJRklFRBAAEhMKD0dST1VQX09SREVSX0tFWRABEhkKFUdST1VQX09SREVSX1BBUlRJVElPThACEhQKEEdST1VQX09SREVSX05PTkUQAyp6Cg1Hcm91cFBvc2l0aW9uEh4KGkdST1VQX1BPU0lUSU9OX1VOU1BFQ0lGSUVEEAASGAoUR1JPVVBfUE9TSVRJT05fU1RBUlQQARIWChJHUk9VUF9QT1NJVElPTl9FTkQQAhIXChNHUk9VUF9QT1NJVElPTl9OT05FEAMytQoKB0NsdXN0ZXISSgoJR2V0U3RhdHVzEhwuY2x1c3Rlci52MS5HZXRTdGF0dXNSZXF1ZXN0Gh0uY2x1c3Rlci52MS5HZXRTdGF0dXNSZXNwb25zZSIAEmUKElRyYW5zZmVyTGVhZGVyc2hpcBIlLmNsdXN0ZXIudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBomLmNsdXN0ZXIudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2UiABJKCglBZGRNZW1iZXISHC5jbHVzdGVyLnYxLkFkZE1lbWJlclJlcXVlc3QaHS5jbHVzdGVyLnYxLkFkZE1lbWJlclJlc3BvbnNlIgASUwoMUmVtb3ZlTWVtYmVyEh8uY2x1c3Rlci52MS5SZW1vdmVNZW1iZXJSZXF1ZXN0GiAuY2x1c3Rlci52MS5SZW1vdmVNZW1iZXJSZXNwb25zZSIAElAKC0NyZWF0ZVRvcGljEh4uY2x1c3Rlci52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5jbHVzdGVyLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2UiABJHCghTZXRUb3BpYxIbLmNsdXN0ZXIudjEuU2V0VG9waWNSZXF1ZXN0GhwuY2x1c3Rlci52MS5TZXRUb3BpY1Jlc3BvbnNlIgASUAoLRGVsZXRlVG9waWMSHi5jbHVzdGVyLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBofLmNsdXN0ZXIudjEuRGVsZXRlVG9waWNSZXNwb25zZSIAElMKDFNldFJldGVudGlvbhIfLmNsdXN0ZXIudjEuU2V0UmV0ZW50aW9uUmVxdWVzdBogLmNsdXN0ZXIudjEuU2V0UmV0ZW50aW9uUmVzcG9uc2UiABJTCgxEZWxldGVCZWZvcmUSHy5jbHVzdGVyLnYxLkRlbGV0ZUJlZm9yZVJlcXVlc3QaIC5jbHVzdGVyLnYxLkRlbGV0ZUJlZm9yZVJlc3BvbnNlIgASUwoMRXJhc2VSZWNvcmRzEh8uY2x1c3Rlci52MS5FcmFzZVJlY29yZHNSZXF1ZXN0GiAuY2x1c3Rlci52MS5FcmFzZVJlY29yZHNSZXNwb25zZSIAEk0KCkxpc3RHcm91cHMSHS5jbHVzdGVyLnYxLkxpc3RHcm91cHNSZXF1ZXN0Gh4uY2x1c3Rlci52MS5MaXN0R3JvdXBzUmVzcG9uc2UiABJWCg1EZXNjcmliZUdyb3VwEiAuY2x1c3Rlci52MS5EZXNjcmliZUdyb3VwUmVxdWVzdBohLmNsdXN0ZXIudjEuRGVzY3JpYmVHcm91cFJlc3BvbnNlIgASTQoKUmVzZXRHcm91cBIdLmNsdXN0ZXIudjEuUmVzZXRHcm91cFJlcXVlc3QaHi5jbHVzdGVyLnYxLlJlc2V0R3JvdXBSZXNwb25zZSIAElAKC0RlbGV0ZUdyb3VwEh4uY2x1c3Rlci52MS5EZWxldGVHcm91cFJlcXVlc3QaHy5jbHVzdGVyLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2UiABJTCgxSZWRyaXZlR3JvdXASHy5jbHVzdGVyLnYxLlJlZHJpdmVHcm91cFJlcXVlc3QaIC5jbHVzdGVyLnYxLlJlZHJpdmVHcm91cFJlc3BvbnNlIgASTQoKU2tpcFJlY29yZBIdLmNsdXN0ZXIudjEuU2tpcFJlY29yZFJlcXVlc3QaHi5jbHVzdGVyLnYxLlNraXBSZWNvcmRSZXNwb25zZSIAYgZwcm90bzM");
 
 /**
  * @generated from message cluster.v1.Member
@@ -188,6 +188,13 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
    * @generated from field: cluster.v1.Storage storage = 13;
    */
   storage?: Storage | undefined;
+
+  /**
+   * Absent if the answering server has no continuous archive.
+   *
+   * @generated from field: cluster.v1.Archive archive = 14;
+   */
+  archive?: Archive | undefined;
 };
 
 /**
@@ -196,6 +203,51 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
  */
 export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 3);
+
+/**
+ * The continuous archive, as the answering server sees it.
+ *
+ * @generated from message cluster.v1.Archive
+ */
+export type Archive = Message<"cluster.v1.Archive"> & {
+  /**
+   * @generated from field: string location = 1;
+   */
+  location: string;
+
+  /**
+   * @generated from field: cluster.v1.ArchiveState state = 2;
+   */
+  state: ArchiveState;
+
+  /**
+   * The last index that is known to be in the archive; 0: none.
+   *
+   * @generated from field: uint64 archived_index = 3;
+   */
+  archivedIndex: bigint;
+
+  /**
+   * The age of the oldest committed entry that is not archived. Only the leader knows it.
+   *
+   * @generated from field: optional uint64 lag_ms = 4;
+   */
+  lagMs?: bigint | undefined;
+
+  /**
+   * The last failure; empty after a success.
+   *
+   * @generated from field: string problem = 5;
+   */
+  problem: string;
+};
+
+/**
+ * Describes the message cluster.v1.Archive.
+ * Use `create(ArchiveSchema)` to create a new message.
+ */
+export const ArchiveSchema: GenMessage<Archive> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 4);
 
 /**
  * All topics together, `default` included, on the answering server.
@@ -233,7 +285,7 @@ export type Storage = Message<"cluster.v1.Storage"> & {
  * Use `create(StorageSchema)` to create a new message.
  */
 export const StorageSchema: GenMessage<Storage> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 4);
+  messageDesc(file_cluster_v1_cluster, 5);
 
 /**
  * @generated from message cluster.v1.TransferLeadershipRequest
@@ -257,7 +309,7 @@ export type TransferLeadershipRequest = Message<"cluster.v1.TransferLeadershipRe
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 5);
+  messageDesc(file_cluster_v1_cluster, 6);
 
 /**
  * @generated from message cluster.v1.TransferLeadershipResponse
@@ -274,7 +326,7 @@ export type TransferLeadershipResponse = Message<"cluster.v1.TransferLeadershipR
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 6);
+  messageDesc(file_cluster_v1_cluster, 7);
 
 /**
  * @generated from message cluster.v1.AddMemberRequest
@@ -296,7 +348,7 @@ export type AddMemberRequest = Message<"cluster.v1.AddMemberRequest"> & {
  * Use `create(AddMemberRequestSchema)` to create a new message.
  */
 export const AddMemberRequestSchema: GenMessage<AddMemberRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 7);
+  messageDesc(file_cluster_v1_cluster, 8);
 
 /**
  * @generated from message cluster.v1.AddMemberResponse
@@ -313,7 +365,7 @@ export type AddMemberResponse = Message<"cluster.v1.AddMemberResponse"> & {
  * Use `create(AddMemberResponseSchema)` to create a new message.
  */
 export const AddMemberResponseSchema: GenMessage<AddMemberResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 8);
+  messageDesc(file_cluster_v1_cluster, 9);
 
 /**
  * @generated from message cluster.v1.RemoveMemberRequest
@@ -342,7 +394,7 @@ export type RemoveMemberRequest = Message<"cluster.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 9);
+  messageDesc(file_cluster_v1_cluster, 10);
 
 /**
  * @generated from message cluster.v1.RemoveMemberResponse
@@ -355,7 +407,7 @@ export type RemoveMemberResponse = Message<"cluster.v1.RemoveMemberResponse"> & 
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 10);
+  messageDesc(file_cluster_v1_cluster, 11);
 
 /**
  * @generated from message cluster.v1.CreateTopicRequest
@@ -391,7 +443,7 @@ export type CreateTopicRequest = Message<"cluster.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 11);
+  messageDesc(file_cluster_v1_cluster, 12);
 
 /**
  * @generated from message cluster.v1.CreateTopicResponse
@@ -404,7 +456,7 @@ export type CreateTopicResponse = Message<"cluster.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 12);
+  messageDesc(file_cluster_v1_cluster, 13);
 
 /**
  * @generated from message cluster.v1.SetTopicRequest
@@ -440,7 +492,7 @@ export type SetTopicRequest = Message<"cluster.v1.SetTopicRequest"> & {
  * Use `create(SetTopicRequestSchema)` to create a new message.
  */
 export const SetTopicRequestSchema: GenMessage<SetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 13);
+  messageDesc(file_cluster_v1_cluster, 14);
 
 /**
  * @generated from message cluster.v1.SetTopicResponse
@@ -453,7 +505,7 @@ export type SetTopicResponse = Message<"cluster.v1.SetTopicResponse"> & {
  * Use `create(SetTopicResponseSchema)` to create a new message.
  */
 export const SetTopicResponseSchema: GenMessage<SetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 14);
+  messageDesc(file_cluster_v1_cluster, 15);
 
 /**
  * @generated from message cluster.v1.DeleteTopicRequest
@@ -482,7 +534,7 @@ export type DeleteTopicRequest = Message<"cluster.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 15);
+  messageDesc(file_cluster_v1_cluster, 16);
 
 /**
  * @generated from message cluster.v1.DeleteTopicResponse
@@ -495,7 +547,7 @@ export type DeleteTopicResponse = Message<"cluster.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 16);
+  messageDesc(file_cluster_v1_cluster, 17);
 
 /**
  * @generated from message cluster.v1.SetRetentionRequest
@@ -524,7 +576,7 @@ export type SetRetentionRequest = Message<"cluster.v1.SetRetentionRequest"> & {
  * Use `create(SetRetentionRequestSchema)` to create a new message.
  */
 export const SetRetentionRequestSchema: GenMessage<SetRetentionRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 17);
+  messageDesc(file_cluster_v1_cluster, 18);
 
 /**
  * @generated from message cluster.v1.SetRetentionResponse
@@ -541,7 +593,7 @@ export type SetRetentionResponse = Message<"cluster.v1.SetRetentionResponse"> & 
  * Use `create(SetRetentionResponseSchema)` to create a new message.
  */
 export const SetRetentionResponseSchema: GenMessage<SetRetentionResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 18);
+  messageDesc(file_cluster_v1_cluster, 19);
 
 /**
  * @generated from message cluster.v1.DeleteBeforeRequest
@@ -568,7 +620,7 @@ export type DeleteBeforeRequest = Message<"cluster.v1.DeleteBeforeRequest"> & {
  * Use `create(DeleteBeforeRequestSchema)` to create a new message.
  */
 export const DeleteBeforeRequestSchema: GenMessage<DeleteBeforeRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 19);
+  messageDesc(file_cluster_v1_cluster, 20);
 
 /**
  * @generated from message cluster.v1.DeleteBeforeResponse
@@ -588,7 +640,7 @@ export type DeleteBeforeResponse = Message<"cluster.v1.DeleteBeforeResponse"> & 
  * Use `create(DeleteBeforeResponseSchema)` to create a new message.
  */
 export const DeleteBeforeResponseSchema: GenMessage<DeleteBeforeResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 20);
+  messageDesc(file_cluster_v1_cluster, 21);
 
 /**
  * @generated from message cluster.v1.EraseRecordsRequest
@@ -624,7 +676,7 @@ export type EraseRecordsRequest = Message<"cluster.v1.EraseRecordsRequest"> & {
  * Use `create(EraseRecordsRequestSchema)` to create a new message.
  */
 export const EraseRecordsRequestSchema: GenMessage<EraseRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 21);
+  messageDesc(file_cluster_v1_cluster, 22);
 
 /**
  * @generated from message cluster.v1.EraseRecordsResponse
@@ -637,7 +689,7 @@ export type EraseRecordsResponse = Message<"cluster.v1.EraseRecordsResponse"> & 
  * Use `create(EraseRecordsResponseSchema)` to create a new message.
  */
 export const EraseRecordsResponseSchema: GenMessage<EraseRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 22);
+  messageDesc(file_cluster_v1_cluster, 23);
 
 /**
  * @generated from message cluster.v1.ListGroupsRequest
@@ -675,7 +727,7 @@ export type ListGroupsRequest = Message<"cluster.v1.ListGroupsRequest"> & {
  * Use `create(ListGroupsRequestSchema)` to create a new message.
  */
 export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 23);
+  messageDesc(file_cluster_v1_cluster, 24);
 
 /**
  * @generated from message cluster.v1.ListGroupsResponse
@@ -699,7 +751,7 @@ export type ListGroupsResponse = Message<"cluster.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 24);
+  messageDesc(file_cluster_v1_cluster, 25);
 
 /**
  * For consumers, the numbers are sums over the topics of the name, and the members are the workers.
@@ -768,7 +820,7 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
  * Use `create(GroupSummarySchema)` to create a new message.
  */
 export const GroupSummarySchema: GenMessage<GroupSummary> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 25);
+  messageDesc(file_cluster_v1_cluster, 26);
 
 /**
  * @generated from message cluster.v1.DescribeGroupRequest
@@ -790,7 +842,7 @@ export type DescribeGroupRequest = Message<"cluster.v1.DescribeGroupRequest"> & 
  * Use `create(DescribeGroupRequestSchema)` to create a new message.
  */
 export const DescribeGroupRequestSchema: GenMessage<DescribeGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 26);
+  messageDesc(file_cluster_v1_cluster, 27);
 
 /**
  * @generated from message cluster.v1.DescribeGroupResponse
@@ -856,7 +908,7 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
  * Use `create(DescribeGroupResponseSchema)` to create a new message.
  */
 export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 27);
+  messageDesc(file_cluster_v1_cluster, 28);
 
 /**
  * The state of consumers in one topic. A lane is the unfinished records that must keep their order.
@@ -930,7 +982,7 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
  * Use `create(GroupTopicSchema)` to create a new message.
  */
 export const GroupTopicSchema: GenMessage<GroupTopic> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 28);
+  messageDesc(file_cluster_v1_cluster, 29);
 
 /**
  * The first record of a lane.
@@ -1001,7 +1053,7 @@ export type GroupLane = Message<"cluster.v1.GroupLane"> & {
  * Use `create(GroupLaneSchema)` to create a new message.
  */
 export const GroupLaneSchema: GenMessage<GroupLane> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 29);
+  messageDesc(file_cluster_v1_cluster, 30);
 
 /**
  * @generated from message cluster.v1.GroupMember
@@ -1035,7 +1087,7 @@ export type GroupMember = Message<"cluster.v1.GroupMember"> & {
  * Use `create(GroupMemberSchema)` to create a new message.
  */
 export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 30);
+  messageDesc(file_cluster_v1_cluster, 31);
 
 /**
  * @generated from message cluster.v1.GroupPartition
@@ -1092,7 +1144,7 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
  * Use `create(GroupPartitionSchema)` to create a new message.
  */
 export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 31);
+  messageDesc(file_cluster_v1_cluster, 32);
 
 /**
  * @generated from message cluster.v1.ResetGroupRequest
@@ -1162,7 +1214,7 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
  * Use `create(ResetGroupRequestSchema)` to create a new message.
  */
 export const ResetGroupRequestSchema: GenMessage<ResetGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 32);
+  messageDesc(file_cluster_v1_cluster, 33);
 
 /**
  * @generated from message cluster.v1.ResetGroupResponse
@@ -1186,7 +1238,7 @@ export type ResetGroupResponse = Message<"cluster.v1.ResetGroupResponse"> & {
  * Use `create(ResetGroupResponseSchema)` to create a new message.
  */
 export const ResetGroupResponseSchema: GenMessage<ResetGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 33);
+  messageDesc(file_cluster_v1_cluster, 34);
 
 /**
  * @generated from message cluster.v1.ResetPartition
@@ -1215,7 +1267,7 @@ export type ResetPartition = Message<"cluster.v1.ResetPartition"> & {
  * Use `create(ResetPartitionSchema)` to create a new message.
  */
 export const ResetPartitionSchema: GenMessage<ResetPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 34);
+  messageDesc(file_cluster_v1_cluster, 35);
 
 /**
  * @generated from message cluster.v1.DeleteGroupRequest
@@ -1237,7 +1289,7 @@ export type DeleteGroupRequest = Message<"cluster.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 35);
+  messageDesc(file_cluster_v1_cluster, 36);
 
 /**
  * @generated from message cluster.v1.DeleteGroupResponse
@@ -1250,7 +1302,7 @@ export type DeleteGroupResponse = Message<"cluster.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 36);
+  messageDesc(file_cluster_v1_cluster, 37);
 
 /**
  * @generated from message cluster.v1.RedriveGroupRequest
@@ -1279,7 +1331,7 @@ export type RedriveGroupRequest = Message<"cluster.v1.RedriveGroupRequest"> & {
  * Use `create(RedriveGroupRequestSchema)` to create a new message.
  */
 export const RedriveGroupRequestSchema: GenMessage<RedriveGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 37);
+  messageDesc(file_cluster_v1_cluster, 38);
 
 /**
  * @generated from message cluster.v1.RedriveGroupResponse
@@ -1303,7 +1355,7 @@ export type RedriveGroupResponse = Message<"cluster.v1.RedriveGroupResponse"> & 
  * Use `create(RedriveGroupResponseSchema)` to create a new message.
  */
 export const RedriveGroupResponseSchema: GenMessage<RedriveGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 38);
+  messageDesc(file_cluster_v1_cluster, 39);
 
 /**
  * Names a record as GroupLane does.
@@ -1353,7 +1405,7 @@ export type SkipRecordRequest = Message<"cluster.v1.SkipRecordRequest"> & {
  * Use `create(SkipRecordRequestSchema)` to create a new message.
  */
 export const SkipRecordRequestSchema: GenMessage<SkipRecordRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 39);
+  messageDesc(file_cluster_v1_cluster, 40);
 
 /**
  * @generated from message cluster.v1.SkipRecordResponse
@@ -1372,7 +1424,7 @@ export type SkipRecordResponse = Message<"cluster.v1.SkipRecordResponse"> & {
  * Use `create(SkipRecordResponseSchema)` to create a new message.
  */
 export const SkipRecordResponseSchema: GenMessage<SkipRecordResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 40);
+  messageDesc(file_cluster_v1_cluster, 41);
 
 /**
  * @generated from enum cluster.v1.MemberRole
@@ -1404,6 +1456,51 @@ export type MemberRole = (typeof MemberRole)[keyof typeof MemberRole] | UnknownE
  */
 export const MemberRoleSchema: GenEnum<MemberRole> = /*@__PURE__*/
   enumDesc(file_cluster_v1_cluster, 0);
+
+/**
+ * @generated from enum cluster.v1.ArchiveState
+ */
+export const ArchiveState = {
+  /**
+   * @generated from enum value: ARCHIVE_STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * The server is not the leader.
+   *
+   * @generated from enum value: ARCHIVE_STATE_STANDBY = 1;
+   */
+  STANDBY: 1,
+
+  /**
+   * @generated from enum value: ARCHIVE_STATE_ARCHIVING = 2;
+   */
+  ARCHIVING: 2,
+
+  /**
+   * @generated from enum value: ARCHIVE_STATE_RETRYING = 3;
+   */
+  RETRYING: 3,
+
+  /**
+   * Only an operator can resolve the problem.
+   *
+   * @generated from enum value: ARCHIVE_STATE_STOPPED = 4;
+   */
+  STOPPED: 4,
+} as const;
+
+/**
+ * @generated from enum cluster.v1.ArchiveState
+ */
+export type ArchiveState = (typeof ArchiveState)[keyof typeof ArchiveState] | UnknownEnum;
+
+/**
+ * Describes the enum cluster.v1.ArchiveState.
+ */
+export const ArchiveStateSchema: GenEnum<ArchiveState> = /*@__PURE__*/
+  enumDesc(file_cluster_v1_cluster, 1);
 
 /**
  * The clients that use the name of a group.
@@ -1442,7 +1539,7 @@ export type GroupKind = (typeof GroupKind)[keyof typeof GroupKind] | UnknownEnum
  * Describes the enum cluster.v1.GroupKind.
  */
 export const GroupKindSchema: GenEnum<GroupKind> = /*@__PURE__*/
-  enumDesc(file_cluster_v1_cluster, 1);
+  enumDesc(file_cluster_v1_cluster, 2);
 
 /**
  * Which records wait for each other: those of one key, those of one partition, or none.
@@ -1482,7 +1579,7 @@ export type GroupOrder = (typeof GroupOrder)[keyof typeof GroupOrder] | UnknownE
  * Describes the enum cluster.v1.GroupOrder.
  */
 export const GroupOrderSchema: GenEnum<GroupOrder> = /*@__PURE__*/
-  enumDesc(file_cluster_v1_cluster, 2);
+  enumDesc(file_cluster_v1_cluster, 3);
 
 /**
  * The start or the end of a partition, or no position.
@@ -1524,7 +1621,7 @@ export type GroupPosition = (typeof GroupPosition)[keyof typeof GroupPosition] |
  * Describes the enum cluster.v1.GroupPosition.
  */
 export const GroupPositionSchema: GenEnum<GroupPosition> = /*@__PURE__*/
-  enumDesc(file_cluster_v1_cluster, 3);
+  enumDesc(file_cluster_v1_cluster, 4);
 
 /**
  * @generated from service cluster.v1.Cluster
