@@ -25,9 +25,12 @@
  * The file formats are described in `docs/format.md`.
  */
 export { type Entry, ENTRY_TYPE, type EntryType } from "../base/index.ts";
+export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./cleanup/reclaimable.ts";
 export { nextAppendedAt } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
+export { encodeFrames, FrameReader, type Frames } from "./copy/frames.ts";
+export { cursorOfMarker, ReplayedState } from "./copy/replayed-state.ts";
 export {
   type DataDirectory,
   type DataDirectoryOptions,
@@ -38,11 +41,18 @@ export type { Disk, DiskFile, DurableWriter } from "./disk/disk.ts";
 export { overlayDisk } from "./disk/overlay-disk.ts";
 export { realDisk, syncDirectory, syncDirectorySync } from "./disk/real-disk.ts";
 export type { Control, SideState } from "./format/control-entries.ts";
-export { ENTRY_HEADER_BYTES, FENCE_BYTES } from "./format/entry.ts";
+export { withoutRemoved } from "./format/emptied-entries.ts";
+export { checkFeatureLevel, ENTRY_HEADER_BYTES, FENCE_BYTES } from "./format/entry.ts";
 export { eraseRecords, type OffsetRange } from "./format/erased-batch.ts";
 export { decodeLogStart, encodeLogStart, type LogStart } from "./format/log-start.ts";
 export { newClusterId } from "./format/meta-file.ts";
-export { decodeSide, encodeSide, type PrefixMarker, type Side } from "./format/side-file.ts";
+export {
+  decodeSide,
+  encodeSide,
+  markerOf,
+  type PrefixMarker,
+  type Side,
+} from "./format/side-file.ts";
 export type { HardState } from "./format/state-file.ts";
 export {
   comparePartitions,
@@ -77,9 +87,17 @@ export type { CommittedPartition, PartitionReads } from "./read/topic-reader.ts"
 export type { ConfigurationAt, TermRun } from "./recovery/history.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
 export type { EntrySource, InTurn } from "./recovery/repair.ts";
-export type { DamagedRange } from "./segment/scan.ts";
+export { Indexes, OffsetIndex } from "./segment/indexes.ts";
+export { type Cursor, cursorAfter, type DamagedRange } from "./segment/scan.ts";
+export { TopicRows } from "./segment/side-search.ts";
 export { CommittedTopics } from "./topics/committed-topics.ts";
-export { checkErasure, tryErasure } from "./topics/erasures.ts";
-export { topicsIn } from "./topics/log-state.ts";
+export {
+  checkErasure,
+  entryWithoutErased,
+  Erasures,
+  type KnownErasure,
+  tryErasure,
+} from "./topics/erasures.ts";
+export { erasuresIn, topicsIn } from "./topics/log-state.ts";
 export { planChange, type TopicRequest } from "./topics/topic-changes.ts";
-export { type Partition, type Topic, TopicTable } from "./topics/topic-table.ts";
+export { flagsOfTable, type Partition, type Topic, TopicTable } from "./topics/topic-table.ts";

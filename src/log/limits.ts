@@ -37,6 +37,8 @@ export const segmentsAheadMax = 12;
 export const segmentsAheadWhileWritingMax = 3;
 /** Bytes per read when a whole segment is scanned. */
 export const scanChunkBytes: number = 1 * MiB;
+/** The entries that a copy of the log reads or decodes in one turn of the event loop. */
+export const copyStepBytes: number = 512 * KiB;
 /** A segment's side or index file; larger files are invalid. */
 export const sideFileBytesMax: number = 64 * MiB;
 /** The most recent batches in memory, so that readers at the end of the log need no disk reads. */

@@ -10,6 +10,8 @@ import { SegmentAges } from "./cleanup/segment-ages.ts";
 import { TopicRetention } from "./cleanup/topic-retention.ts";
 import { planTotalCut } from "./cleanup/total-retention.ts";
 import type { TotalCut, TotalRule } from "./cleanup/total-retention.ts";
+import { CommittedEntries } from "./copy/committed-entries.ts";
+import { Hold } from "./copy/hold.ts";
 import { directoryError, durably, isDiskError, isDiskFull } from "./disk/disk-errors.ts";
 import { FilePool } from "./disk/file-pool.ts";
 import type { Control } from "./format/control-entries.ts";
@@ -84,6 +86,7 @@ export class Log implements AsyncDisposable {
   readonly #topicReader: TopicReader;
   readonly #topicRetention: TopicRetention;
   readonly #batchRetention: BatchRetention;
+  readonly #hold: Hold;
   #start: LogStart;
   #repaired: Segment | undefined;
   /**
@@ -93,6 +96,8 @@ export class Log implements AsyncDisposable {
   #emptiedTo = 0;
   #closing: Promise<void> | undefined;
   readonly recovery: RecoveryReport;
+  /** For backups and archives. */
+  readonly committedEntries: CommittedEntries;
 
   private constructor(
     options: ResolvedLogOptions,
@@ -126,16 +131,14 @@ export class Log implements AsyncDisposable {
       space: this.#space,
       replay: () => this.#replay(),
     });
+    const hold = (this.#hold = new Hold(this.#segments, this.#space, options.observer));
+    const parts = { segments: this.#segments, committed: this.#committed, reader: this.#reader };
+    this.committedEntries = new CommittedEntries({ ...parts, hold, log: this });
     this.#reclaim = new Reclaim({
+      ...parts,
       options,
-      segments: this.#segments,
-      committed: this.#committed,
-      erased: new ErasedSegments({
-        segments: this.#segments,
-        committed: this.#committed,
-        reader: this.#reader,
-        topicReader: this.#topicReader,
-      }),
+      hold,
+      erased: new ErasedSegments({ ...parts, topicReader: this.#topicReader }),
       endSegment: () => this.#appender.endSegment(),
       repairLock: this.#repairLock,
       space: this.#space,
@@ -587,7 +590,7 @@ export class Log implements AsyncDisposable {
   /**
    * Applies a committed, durable log start: hides the records below it and deletes segments that
    * are completely below it, at most a tenth of all per call. Resolves with the number of segments
-   * left to delete.
+   * left to delete, which includes those under a hold.
    */
   async startAt(start: LogStart): Promise<number> {
     this.#start = start.offset >= this.#start.offset ? start : this.#start;
@@ -597,8 +600,9 @@ export class Log implements AsyncDisposable {
     const below = all.filter(isBelow).length;
     // Deletion is final, so the entry that caused it must be durable first.
     if (below > 0 && !this.#options.fsync) await durably(this.#appender.file.sync());
-    // A segment under repair is deleted in a later pass.
-    const busy = this.#repaired === undefined ? -1 : all.indexOf(this.#repaired);
+    // A segment that is held or under repair is deleted in a later pass.
+    const held = below > 0 ? this.#hold.firstHeld() : 0;
+    const busy = all.findIndex((each) => each === this.#repaired || each.end.index > held);
     const free = busy < 0 ? below : Math.min(below, busy);
     const gone = this.#segments.takeFront(Math.min(free, dropCountMax(all.length + 1)));
     for (const segment of gone) await this.#removeSegment(segment);

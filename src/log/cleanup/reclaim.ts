@@ -1,5 +1,6 @@
-import { DEFAULT_TOPIC_ID, isError, ProglogError, TOPICS_LEVEL } from "../../base/index.ts";
+import { isError, ProglogError, TOPICS_LEVEL } from "../../base/index.ts";
 import type { ReclaimStatus } from "../../base/index.ts";
+import type { Hold } from "../copy/hold.ts";
 import type { Control } from "../format/control-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
 import type { SpaceGuard } from "../free-space.ts";
@@ -14,7 +15,7 @@ import type { TopicRows } from "../segment/side-search.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import type { ErasedSegments } from "./erased-segments.ts";
-import { removedBytesIn } from "./reclaimable.ts";
+import { isRemovedIn, removedBytesIn } from "./reclaimable.ts";
 import { rewrite } from "./rewrite.ts";
 
 /** Segments that are looked at in one step, and the time after which a step ends earlier. */
@@ -28,6 +29,7 @@ export interface ReclaimDeps {
   readonly segments: SegmentList;
   readonly committed: CommittedTopics;
   readonly erased: ErasedSegments;
+  readonly hold: Hold;
   readonly repairLock: RepairLock;
   readonly space: SpaceGuard;
   readonly log: { readonly control: Control; readonly lowestOffset: number };
@@ -142,18 +144,19 @@ export class Reclaim {
   }
 
   async #stepNow(pause: Pause): Promise<boolean> {
-    const { log, segments, committed } = this.#deps;
+    const { log, segments, committed, hold } = this.#deps;
     this.#lookMs = 0;
     if (this.#stop.signal.aborted || log.control.featureLevel < TOPICS_LEVEL) return false;
     if (await this.#erase(pause)) return true;
-    const removals = `${committed.removals} ${log.lowestOffset} ${segments.active.firstIndex}`;
+    const held = hold.firstHeld();
+    const removals = `${committed.removals} ${log.lowestOffset} ${segments.active.firstIndex} ${held}`;
     if (this.#doneWith === removals) return false;
     if (this.#next === 0) this.#round = { removals, reclaimableBytes: 0, hasRewritten: false };
     const { all } = segments;
     const first = all.findIndex(({ firstIndex }) => firstIndex >= this.#next);
     for (let at = first; at < first + LOOKS_MAX && this.#lookMs <= LOOKS_MS_MAX; at++) {
       const [segment, next] = [all[at], all[at + 1]];
-      if (!segment || !next || next.firstIndex > committed.index + 1) {
+      if (!segment || !next || next.firstIndex > Math.min(committed.index + 1, held)) {
         this.#endRound();
         return true;
       }
@@ -297,7 +300,7 @@ export class Reclaim {
     const { cuts } = repairLock;
     const { life, sizeBytes } = segment;
     const rewritten = await rewrite(options.disk, segment, {
-      isRemoved: this.#isRemoved(),
+      isRemoved: this.#isRemovedIn(segment),
       erasures: this.#topics.erasures,
       pause,
     });
@@ -332,16 +335,11 @@ export class Reclaim {
     return this.#deps.committed.table;
   }
 
-  #isRemoved(): IsRemoved {
-    const { log } = this.#deps;
-    const table = this.#topics;
-    return (id, endOffset) => {
-      if (id.topicId === DEFAULT_TOPIC_ID) return endOffset <= log.lowestOffset;
-      const partition = table.partition(id);
-      if (partition !== undefined) return endOffset <= partition.lowestOffset;
-      // Otherwise, the entry that created the topic may be damaged.
-      return !table.isIncomplete && table.withId(id.topicId) === undefined;
-    };
+  #isRemovedIn({ end }: Segment): IsRemoved {
+    const { log, hold } = this.#deps;
+    // A held segment is rewritten only for its erased records.
+    if (end.index > hold.firstHeld()) return () => false;
+    return isRemovedIn({ topics: this.#topics, lowestOffset: log.lowestOffset });
   }
 
   #after(ms: number): void {

@@ -1,4 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { DEFAULT_TOPIC_ID } from "../../base/index.ts";
+import type { IsRemoved } from "../format/emptied-entries.ts";
 import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
 import type { Segment } from "../segment/segment.ts";
@@ -12,6 +14,16 @@ const LOOKS_PER_TURN = 5_000;
 export interface Removed {
   readonly topics: TopicTable;
   readonly lowestOffset: number;
+}
+
+export function isRemovedIn({ topics, lowestOffset }: Removed): IsRemoved {
+  return (id, endOffset) => {
+    if (id.topicId === DEFAULT_TOPIC_ID) return endOffset <= lowestOffset;
+    const partition = topics.partition(id);
+    if (partition !== undefined) return endOffset <= partition.lowestOffset;
+    // Otherwise, the entry that created the topic may be damaged.
+    return !topics.isIncomplete && topics.withId(id.topicId) === undefined;
+  };
 }
 
 /** A segment and the next one, with the topics before each. */
@@ -34,14 +46,14 @@ export async function removedBytesIn(
   const headers = (next.firstIndex - segment.firstIndex) * ENTRY_HEADER_BYTES;
   const inDefault = next.head.previousBytes - headers - inTopics;
   const share = shareBelow(lowestOffset, segment.start.offset, next.start.offset);
-  const { knownBytes, keptBytes } = await sumsOf(before, after, topics);
+  const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics);
   // Topics that are missing from an incomplete table may exist.
   const mayGo = topics.isIncomplete ? knownBytes : inTopics;
   return Math.max(0, inDefault) * share + Math.max(0, mayGo - keptBytes);
 }
 
 /** The size of the batches between two states: of all present topics, and those not removed. */
-async function sumsOf(
+export async function topicBytesBetween(
   before: TopicRows,
   after: TopicRows,
   topics: TopicTable,
@@ -67,7 +79,7 @@ async function sumsOf(
 }
 
 /** The share of the offsets from `from` to `to` that are below `lowest`. */
-function shareBelow(lowest: number, from: number, to: number): number {
+export function shareBelow(lowest: number, from: number, to: number): number {
   if (lowest <= from) return 0;
   return lowest >= to ? 1 : (lowest - from) / (to - from);
 }

@@ -153,7 +153,7 @@ export class PartsIndex {
    *     page     170 rows, of which the last page may have fewer · rows u32 · 0 u64 · CRC-32 u32
    *     trailer  length of the segment u64 · CRC-32 u32 of the directory and that length
    */
-  async write(file: DiskFile, segmentBytes: number): Promise<void> {
+  async write(file: Pick<DiskFile, "write">, segmentBytes: number): Promise<void> {
     const firstRows: Uint8Array[] = [];
     let pages: Uint8Array[] = [];
     let position = 0;

@@ -3,7 +3,9 @@ import type { Entry } from "../../base/index.ts";
 import type { SideState } from "../format/control-entries.ts";
 import type { LostEnd } from "../format/topic-entry.ts";
 import { isAboutTopics } from "./committed-topics.ts";
-import { TopicTable } from "./topic-table.ts";
+import { Erasures } from "./erasures.ts";
+import type { KnownErasure } from "./erasures.ts";
+import { flagsOfTable, TopicTable } from "./topic-table.ts";
 
 /**
  * The state that every `.side` file stores: the log's topics, and the state of the component above
@@ -75,4 +77,12 @@ function split(bytes: Uint8Array): { readonly topics: Uint8Array; readonly above
   if (!hasTopics(bytes)) return { topics: bytes.subarray(0, 0), above: bytes };
   const end = HEAD_BYTES + getU32(bytes, 4);
   return { topics: bytes.subarray(HEAD_BYTES, end), above: bytes.subarray(end) };
+}
+
+/** The erasures that an encoded state remembers. Does not decode its topics. */
+export function erasuresIn(state: Uint8Array): readonly KnownErasure[] {
+  const topics = topicsIn(state);
+  const erasures = new Erasures();
+  if (flagsOfTable(topics).hasErasures) erasures.restoreFromEnd(topics);
+  return erasures.all;
 }

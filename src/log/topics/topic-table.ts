@@ -350,9 +350,8 @@ export class TopicTable implements SideState {
       throw malformed("has an unknown version");
     }
     const topics = getU32(bytes, 4);
-    const flags = getU32(bytes, 12);
-    this.#isIncomplete = (flags & FLAGS.incomplete) !== 0;
-    const hasErasures = (flags & FLAGS.erasures) !== 0;
+    const { isIncomplete, hasErasures } = flagsOfTable(bytes);
+    this.#isIncomplete = isIncomplete;
     const textsEnd = hasErasures ? this.erasures.restoreFromEnd(bytes) : bytes.length;
     const rowsEnd = HEAD_BYTES + getU32(bytes, 8) * ROW_BYTES;
     if (textsEnd === undefined || rowsEnd > textsEnd) throw malformed("is truncated");
@@ -435,6 +434,18 @@ export function readTopicRow(bytes: Uint8Array, at: number): PartitionId & Topic
 export interface TopicRow {
   readonly nextOffset: number;
   readonly appendedBytes: number;
+}
+
+/** The flags of an encoded table. */
+export function flagsOfTable(bytes: Uint8Array): {
+  readonly isIncomplete: boolean;
+  readonly hasErasures: boolean;
+} {
+  const flags = bytes.length < HEAD_BYTES ? 0 : getU32(bytes, 12);
+  return {
+    isIncomplete: (flags & FLAGS.incomplete) !== 0,
+    hasErasures: (flags & FLAGS.erasures) !== 0,
+  };
 }
 
 /** The number of partitions in an encoded table. */

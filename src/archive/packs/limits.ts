@@ -1,0 +1,19 @@
+export * from "../limits.ts";
+
+const MiB = 1024 * 1024;
+
+/**
+ * A pack ends after this size of entries, because a backup and a rewrite keep it in memory. It is a
+ * little more than a segment of the default size has.
+ */
+export const packBytesMax: number = 129 * MiB;
+/** A tail object ends after this size of entries. */
+export const tailObjectBytesMax: number = 16 * MiB;
+/** A pack is rewritten if removed records are at least this share of its entries. */
+export const rewrittenShareMin = 0.5;
+/** The entries that a restore has appended and that are not durable yet: twice this size. */
+export const restoreSyncBytes: number = 4 * MiB;
+/** How often a restore or a check reads `head` again without getting further. */
+export const rereadsMax = 8;
+/** The time for which a restore or a check repeats a failed request. */
+export const readRetriesMsMax = 60_000;

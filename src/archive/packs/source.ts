@@ -1,0 +1,216 @@
+import { crc32 } from "node:zlib";
+import { NOT_RETRYABLE, ProglogError } from "../../base/index.ts";
+import { encodeFrames } from "../../log/index.ts";
+import type { Cursor, Frames, Log, SideState } from "../../log/index.ts";
+import { throwIfAborted } from "../stores/retry.ts";
+import * as limits from "./limits.ts";
+import { EntryFacts, PackBuilder, tailObject } from "./pack.ts";
+import type { Pack } from "./pack.ts";
+import { streamEnd, streamFrames, streamStart } from "./stream.ts";
+
+/** A log after a read barrier. */
+export interface SourceState {
+  readonly clusterId: string;
+  readonly featureLevel: number;
+  /** The first entry that the log still has. */
+  readonly firstIndex: number;
+  /** It includes everything that was acknowledged before the barrier began. */
+  readonly commitIndex: number;
+}
+
+/**
+ * What a backup run needs of a log. Reads throw `OFFSET_OUT_OF_RANGE` if retention has deleted
+ * their entries meanwhile, and `DATA_LOSS` if those are damaged.
+ */
+export interface BackupSource {
+  barrier(signal?: AbortSignal): Promise<SourceState>;
+  /**
+   * The position before the entry `index`, with the term and the time of the entry before it.
+   * Undefined unless `index` is between the first index and the commit index + 1.
+   */
+  cursorAt(index: number, signal?: AbortSignal): Promise<Cursor | undefined>;
+  /**
+   * The entries from `fromIndex` to the end of their segment, and at most to `lastIndex`. Both are
+   * committed indexes, or this throws `INVALID_ARGUMENT`. In a very large segment, it ends earlier.
+   */
+  pack(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack>;
+}
+
+/** What a server needs of its own log, to archive it and to answer backups. */
+export interface PackSource extends BackupSource {
+  readonly firstIndex: number;
+  /** The last committed entry on this disk, without a barrier. */
+  readonly commitIndex: number;
+  /** The last index of each closed, committed segment from `fromIndex` on: where packs can end. */
+  segmentEnds(fromIndex: number): readonly number[];
+  /** The entries from `fromIndex` to `lastIndex`, or the first `tailObjectBytesMax` of them. */
+  tail(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack>;
+  /** The content of `pack` for `receivePack`, in chunks of at most `copyStepBytes`. */
+  stream(fromIndex: number, lastIndex: number, signal?: AbortSignal): AsyncIterable<Uint8Array>;
+  /** Keeps deleted records from this index on, while the disk has room. `Infinity` keeps none. */
+  hold(index: number): void;
+}
+
+export interface LogSourceOptions {
+  readonly clusterId: () => string;
+  /** Resolves when the log's commit index includes all acknowledged entries of the cluster. */
+  readonly barrier: (signal?: AbortSignal) => Promise<void>;
+  /** Creates an empty state of the kind that the log was opened with: the producer table. */
+  readonly newState: () => SideState;
+  /** Default: `packBytesMax` and `tailObjectBytesMax`. */
+  readonly packBytesMax?: number | undefined;
+  readonly tailBytesMax?: number | undefined;
+}
+
+export function logSource(log: Log, options: LogSourceOptions): PackSource {
+  return new LogSource(log, options);
+}
+
+class LogSource implements PackSource {
+  readonly #log: Log;
+  readonly #entries: Log["committedEntries"];
+  readonly #options: LogSourceOptions;
+
+  constructor(log: Log, options: LogSourceOptions) {
+    this.#log = log;
+    this.#entries = log.committedEntries;
+    this.#options = options;
+  }
+
+  get firstIndex(): number {
+    return this.#log.firstIndex;
+  }
+
+  get commitIndex(): number {
+    return Math.max(this.#entries.lastIndex, this.firstIndex - 1);
+  }
+
+  hold(index: number): void {
+    this.#entries.hold(index);
+  }
+
+  segmentEnds(fromIndex: number): readonly number[] {
+    return this.#entries.segmentEnds(fromIndex);
+  }
+
+  async barrier(signal?: AbortSignal): Promise<SourceState> {
+    const log = this.#log;
+    await this.#options.barrier(signal);
+    // Other servers can commit an entry before this one has written it.
+    if (log.syncedIndex < log.commitIndex) await log.sync();
+    const { firstIndex, commitIndex } = this;
+    const { featureLevel } = log.control;
+    return { clusterId: this.#options.clusterId(), featureLevel, firstIndex, commitIndex };
+  }
+
+  async cursorAt(index: number): Promise<Cursor | undefined> {
+    if (!Number.isSafeInteger(index) || index > this.commitIndex + 1) return undefined;
+    return this.#entries.cursorAt(index).catch((error: unknown) => {
+      if (error instanceof ProglogError && error.code === "OFFSET_OUT_OF_RANGE") return undefined;
+      throw error;
+    });
+  }
+
+  /** Reads the entries once for the row, and again for each upload, so that they need no memory. */
+  async pack(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack> {
+    const { start, frames } = await this.#begin(fromIndex, lastIndex, signal);
+    const builder = await PackBuilder.after(start);
+    let checksum = 0;
+    for await (const step of frames) {
+      builder.add(step);
+      checksum = crc32(step.bytes, checksum);
+    }
+    const { after, logBytes } = builder.entries;
+    const again = () => this.#readAgain(fromIndex, after.index - 1, { logBytes, checksum });
+    return builder.finish(await this.#needsOf(builder.entries, signal), again);
+  }
+
+  async *stream(
+    fromIndex: number,
+    lastIndex: number,
+    signal?: AbortSignal,
+  ): AsyncGenerator<Uint8Array> {
+    const { start, frames } = await this.#begin(fromIndex, lastIndex, signal);
+    const entries = new EntryFacts(await this.#entries.cursorAt(fromIndex));
+    yield* streamStart(start);
+    for await (const step of frames) {
+      entries.add(step);
+      yield* streamFrames(step);
+    }
+    yield streamEnd(entries.after.index, await this.#needsOf(entries, signal));
+  }
+
+  async tail(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack> {
+    this.#checkRange(fromIndex, lastIndex);
+    const { tailBytesMax = limits.tailObjectBytesMax } = this.#options;
+    const before = await this.#entries.cursorAt(fromIndex);
+    const entries = new EntryFacts(before);
+    const chunks: Uint8Array[] = [];
+    for await (const step of this.#frames(fromIndex, lastIndex, tailBytesMax, signal)) {
+      entries.add(step);
+      chunks.push(step.bytes);
+    }
+    const needs = await this.#needsOf(entries, signal);
+    const { featureLevel } = this.#log.control;
+    return tailObject(entries, chunks, { before, needs, featureLevel });
+  }
+
+  async #begin(fromIndex: number, lastIndex: number, signal: AbortSignal | undefined) {
+    this.#checkRange(fromIndex, lastIndex);
+    const { newState, packBytesMax = limits.packBytesMax } = this.#options;
+    const toIndex = Math.min(lastIndex, this.segmentEnds(fromIndex)[0] ?? lastIndex);
+    const start = await this.#entries.stateAt(fromIndex, newState(), signal);
+    return { start, frames: this.#frames(fromIndex, toIndex, packBytesMax, signal) };
+  }
+
+  #checkRange(fromIndex: number, lastIndex: number): void {
+    const { commitIndex } = this;
+    const areIndexes = Number.isSafeInteger(fromIndex) && Number.isSafeInteger(lastIndex);
+    if (areIndexes && fromIndex >= 1 && fromIndex <= lastIndex && lastIndex <= commitIndex) return;
+    throw new ProglogError(
+      "INVALID_ARGUMENT",
+      `the indexes ${fromIndex} to ${lastIndex} are not a range of committed entries: this server has committed up to index ${commitIndex}`,
+    );
+  }
+
+  /**
+   * Records are emptied only after their removal is committed, here or on the server that sent them.
+   * A barrier after the read therefore includes it.
+   */
+  async #needsOf({ hasEmptied }: EntryFacts, signal: AbortSignal | undefined): Promise<number> {
+    return hasEmptied ? (await this.barrier(signal)).commitIndex : 0;
+  }
+
+  async *#frames(
+    fromIndex: number,
+    toIndex: number,
+    bytesMax: number,
+    signal?: AbortSignal,
+  ): AsyncGenerator<Frames> {
+    for (let next = fromIndex, bytes = 0; next <= toIndex && bytes < bytesMax;) {
+      throwIfAborted(signal);
+      const frames = encodeFrames(await this.#entries.read(next, toIndex));
+      next += frames.entries.length;
+      bytes += frames.bytes.length;
+      yield frames;
+    }
+  }
+
+  async *#readAgain(
+    fromIndex: number,
+    toIndex: number,
+    first: { readonly logBytes: number; readonly checksum: number },
+  ): AsyncGenerator<Uint8Array> {
+    let logBytes = 0;
+    let checksum = 0;
+    for await (const { bytes } of this.#frames(fromIndex, toIndex, Number.POSITIVE_INFINITY)) {
+      logBytes += bytes.length;
+      if (logBytes > first.logBytes) break;
+      checksum = crc32(bytes, checksum);
+      yield bytes;
+    }
+    if (logBytes === first.logBytes && checksum === first.checksum) return;
+    const message = `records in the entries ${fromIndex} to ${toIndex} were removed or erased during their upload`;
+    throw new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
+  }
+}
