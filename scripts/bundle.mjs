@@ -30,6 +30,7 @@ const LIBRARIES = [
   "@opentelemetry/sdk-metrics",
   "@opentelemetry/sdk-trace",
   "@peculiar/x509",
+  "aws4fetch",
   "casbin",
   "commander",
   "grpc-health-check",
@@ -50,7 +51,11 @@ const out = path.join(dist, "bundle");
 const source = path.join(root, "src");
 
 const CLIENT = path.join(source, "client");
-const INSTALLED_GRPC = path.join(CLIENT, "connection", "installed-grpc.ts");
+/** Files that import the application's own packages. */
+const INSTALLED = [
+  path.join(CLIENT, "connection", "installed-grpc.ts"),
+  path.join(source, "archive", "stores", "s3", "installed-aws.ts"),
+];
 const SCHEMAS = path.join(source, "api", "schemas.ts");
 const REAL_TIMERS = path.join(source, "testing", "real-timers.ts");
 
@@ -151,7 +156,7 @@ function linking(up) {
   const generated = (name) => ({ path: name, namespace: "generated" });
   const resolvePackage = ({ path: name, importer, kind }) => {
     if (kind === "entry-point" && LIBRARIES.includes(name)) return undefined;
-    if (importer === INSTALLED_GRPC) return { external: true };
+    if (INSTALLED.includes(importer)) return { external: true };
     if (name === "real-timers") return linked(name);
     if (name === "@opentelemetry/api" && importer.startsWith(CLIENT)) {
       return linked("shared-opentelemetry-api");

@@ -5,8 +5,17 @@ import { throwIfAborted } from "./retry.ts";
 
 /** The body of an object that is in memory. */
 export function bodyOf(bytes: Uint8Array): ObjectBody {
-  const md5 = createHash("md5").update(bytes).digest();
-  return { sizeBytes: bytes.length, md5, chunks: () => [bytes] };
+  return { sizeBytes: bytes.length, chunks: () => [bytes] };
+}
+
+export async function md5Of(body: ObjectBody, signal: AbortSignal | undefined): Promise<Buffer> {
+  if (body.md5 !== undefined) return Buffer.from(body.md5);
+  const md5 = createHash("md5");
+  for await (const chunk of body.chunks()) {
+    throwIfAborted(signal);
+    md5.update(chunk);
+  }
+  return md5.digest();
 }
 
 export function bodyChanged(key: string): ProglogError {
@@ -25,9 +34,10 @@ export async function* checkedChunks(
   for await (const chunk of body.chunks()) {
     sizeBytes += chunk.length;
     if (sizeBytes > body.sizeBytes) throw bodyChanged(key);
-    md5.update(chunk);
+    if (body.md5 !== undefined) md5.update(chunk);
     yield chunk;
     throwIfAborted(signal);
   }
-  if (sizeBytes !== body.sizeBytes || !md5.digest().equals(body.md5)) throw bodyChanged(key);
+  const hasOtherDigest = body.md5 !== undefined && !md5.digest().equals(body.md5);
+  if (sizeBytes !== body.sizeBytes || hasOtherDigest) throw bodyChanged(key);
 }

@@ -28,3 +28,10 @@ export const deleteKeysMax = 1000;
 export const quotedCharsMax = 300;
 /** Pages without a key in a row, after which a listing counts as endless. */
 export const emptyPagesMax = 10_000;
+/** A longer upload begins when the server has accepted its headers, or after the wait. */
+export const unaskedUploadBytesMax: number = MiB;
+export const continueWaitMs = 1000;
+/** Cached keys of signatures. Each day, region and secret has one. */
+export const signingKeysMax = 8;
+/** Objects in a tar file. With packs of 128 MiB, that is 128 TiB. */
+export const tarObjectsMax: number = 2 ** 20;

@@ -48,8 +48,11 @@ export interface StoredObject {
 
 export interface ObjectBody {
   readonly sizeBytes: number;
-  /** The store keeps no object whose bytes have another digest. */
-  readonly md5: Uint8Array;
+  /**
+   * The store keeps no object whose bytes have another digest. Without it, `chunks` must throw if
+   * the bytes have changed, and S3 reads them once more to compute it.
+   */
+  readonly md5?: Uint8Array | undefined;
   /** Each call yields the bytes from the beginning, so that an upload can be repeated. */
   chunks(): AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 }

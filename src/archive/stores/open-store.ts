@@ -1,6 +1,10 @@
 import { type Clock, printable, ProglogError, systemClock } from "../../base/index.ts";
 import { DirectoryStore } from "./directory-store.ts";
 import type { ObjectStore } from "./object-store.ts";
+import { parseAddress } from "./s3/address.ts";
+import { type CredentialProvider, credentialProvider } from "./s3/credentials.ts";
+import { S3Store } from "./s3/s3-store.ts";
+import { TarReader } from "./tar-reader.ts";
 
 export interface StoreOptions {
   /** The URL of an S3 server. Default: `AWS_ENDPOINT_URL_S3`, `AWS_ENDPOINT_URL`, or Amazon's. */
@@ -8,7 +12,7 @@ export interface StoreOptions {
   /** Default: `AWS_REGION`, `AWS_DEFAULT_REGION`, or `us-east-1`. */
   readonly region?: string | undefined;
   /** `env`, the default, takes the keys from `env`. `aws` asks the providers of Amazon's SDK. */
-  readonly credentials?: "env" | "aws" | undefined;
+  readonly credentials?: "env" | "aws" | CredentialProvider | undefined;
   /** The `AWS_*` variables. */
   readonly env: Readonly<Record<string, string | undefined>>;
   readonly clock?: Clock | undefined;
@@ -28,6 +32,23 @@ export function storeKind(location: string): "s3" | "tar" | "directory" {
  */
 export function openStore(location: string, options: StoreOptions): ObjectStore {
   const clock = options.clock ?? systemClock;
+  if (storeKind(location) === "s3") {
+    const address = parseAddress(location, options);
+    const credentials = credentialProvider(options.credentials ?? "env", options.env);
+    const warned = new Set<string>();
+    const warn = (message: string): void => {
+      if (!warned.has(message)) options.onWarning?.(message);
+      warned.add(message);
+    };
+    return new S3Store(address, { credentials, clock, warn });
+  }
+  if (location === "-") {
+    throw new ProglogError(
+      "CONFIGURATION",
+      "a backup cannot be read from standard input, because its list of objects is at its end. " +
+        "Save it as FILE.tar, or unpack it with `tar -x -C DIRECTORY`, and give that",
+    );
+  }
   const scheme = /^([a-z][a-z\d+.-]+):\//i.exec(location)?.[1];
   if (location === "" || scheme !== undefined) {
     throw new ProglogError(
@@ -36,5 +57,7 @@ export function openStore(location: string, options: StoreOptions): ObjectStore 
         "Use s3://BUCKET/PREFIX or a directory; the URL of an S3 server belongs in AWS_ENDPOINT_URL",
     );
   }
-  return new DirectoryStore(location, clock);
+  return storeKind(location) === "tar"
+    ? new TarReader(location)
+    : new DirectoryStore(location, clock);
 }
