@@ -8,6 +8,7 @@ import type {
   Random,
   ServerInfo,
 } from "../base/index.ts";
+import type { EntrySource } from "../log/index.ts";
 import type { ReplicaId, RoleName } from "../raft/index.ts";
 import type { Peers, ReplicaLog } from "./dependencies.ts";
 import type { ProducerTable } from "./producers/producers.ts";
@@ -100,6 +101,8 @@ export interface ReplicaOptions {
   readonly schedule?: ((task: () => void) => void) | undefined;
   /** The links to other replicas. Default: none. */
   readonly peers?: Peers | undefined;
+  /** An archive. Damaged entries come from it if no other replica has them, or if there is none. */
+  readonly lastSource?: EntrySource | undefined;
   /** The random source for election timeouts. */
   readonly random?: Random | undefined;
   /**

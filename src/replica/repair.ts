@@ -1,6 +1,6 @@
 import { AssertionError, ProglogError } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
-import type { DamagedRange, Entry, InTurn } from "../log/index.ts";
+import type { DamagedRange, Entry, EntrySource, InTurn } from "../log/index.ts";
 import type { FetchedEntries, FetchEntries, PeerMessage, ReplicaId } from "../raft/index.ts";
 import { checkReceived } from "./consensus/entry-checks.ts";
 import type { Peers, ReplicaLog } from "./dependencies.ts";
@@ -16,6 +16,8 @@ export interface RepairDeps {
   readonly commitIndex: () => number;
   /** Replicas that may have the missing entries, the leader first. */
   readonly sources: () => readonly ReplicaId[];
+  /** Used after them. */
+  readonly lastSource: EntrySource | undefined;
   /** Damaged entries above this index may be truncated, because the core does not count them. */
   readonly keepIndex: () => number;
   /** Runs work on the log's files while nothing is appended. */
@@ -65,8 +67,12 @@ export class Repair {
    * Whether another replica may still have the damaged entries: not every source has failed twice.
    */
   get hasUntriedSources(): boolean {
-    const { length } = this.#deps.sources();
-    return this.#failures < length * 2;
+    return this.#failures < this.#sources().length * 2;
+  }
+
+  #sources(): readonly (ReplicaId | EntrySource)[] {
+    const { sources, lastSource } = this.#deps;
+    return lastSource === undefined ? sources() : [...sources(), lastSource];
   }
 
   get #failures(): number {
@@ -109,7 +115,7 @@ export class Repair {
     // A marker may have replaced the damaged entries.
     if (!this.isNeeded()) onRepaired();
     const next = this.#next();
-    if (next === undefined || this.#deps.sources().length === 0) return;
+    if (next === undefined || this.#sources().length === 0) return;
     const source = (from: number, to: number): Promise<readonly Entry[]> => this.#fetch(from, to);
     try {
       await this.#checkHeld(next);
@@ -135,7 +141,7 @@ export class Repair {
     if ((await this.#fetch(fromIndex, fromIndex)).length > 0) return;
     throw new ProglogError(
       "DATA_LOSS",
-      `entry ${fromIndex} is damaged, and the other server did not return it`,
+      `entry ${fromIndex} is damaged, and the other copy did not return it`,
     );
   }
 
@@ -146,10 +152,11 @@ export class Repair {
   }
 
   #fetch(fromIndex: number, toIndex: number): Promise<readonly Entry[]> {
-    const { peers, name: log, replicaId: from, sources, clock } = this.#deps;
-    const all = sources();
+    const { peers, name: log, replicaId: from, clock } = this.#deps;
+    const all = this.#sources();
     const to = all[this.#failures % Math.max(all.length, 1)];
     if (to === undefined || this.#closed) return Promise.resolve([]);
+    if (typeof to === "function") return this.#untilClosed(to(fromIndex, toIndex));
     const request = ++this.#requests;
     return new Promise((resolve) => {
       const cancel = clock.after(limits.repairTimeoutMs, () => {
@@ -165,6 +172,15 @@ export class Repair {
         },
       };
       peers.send({ kind: "fetchEntries", log, from, to, request, fromIndex, toIndex });
+    });
+  }
+
+  /** The last source has its own timeouts, but must not delay `close`. */
+  #untilClosed(entries: Promise<readonly Entry[]>): Promise<readonly Entry[]> {
+    return new Promise((resolve, reject) => {
+      // No answer of a replica has this number.
+      this.#asked = { request: -1, resolve };
+      entries.then(resolve, reject);
     });
   }
 

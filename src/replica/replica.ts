@@ -113,6 +113,7 @@ export class Replica implements AsyncDisposable {
       // Includes committed entries that cannot be applied because they are damaged.
       commitIndex: () => consensus.agreedIndex,
       sources: () => this.#sources(),
+      lastSource: options.lastSource,
       keepIndex: () => (consensus.damaged ? consensus.commitIndex : Number.MAX_SAFE_INTEGER),
       inTurn: consensus.inTurn,
       onRepaired: () => this.#coreRestarted(),
@@ -303,7 +304,8 @@ export class Replica implements AsyncDisposable {
     if (!(error instanceof ProglogError) || error.code !== "DATA_LOSS") return error;
     if (!this.#repair.hasUntriedSources) return error;
     const { details } = error;
-    const message = `${error.message}; they are being restored from the other servers`;
+    const orArchive = this.#options.lastSource === undefined ? "" : " or the archive";
+    const message = `${error.message}; they are being restored from the other servers${orArchive}`;
     return new ProglogError("UNAVAILABLE", message, { cause: error, details });
   }
 
@@ -488,7 +490,7 @@ export class Replica implements AsyncDisposable {
       holdsAppends: () => this.#repair.holdsAppends,
     });
     this.#retention.start();
-    if (started === undefined) this.#repair.start();
+    if (started === undefined || this.#options.lastSource !== undefined) this.#repair.start();
     await started;
     this.#coreRestarted();
   }
