@@ -12,3 +12,15 @@ export { retrying, type RetryOptions } from "./stores/retry.ts";
 export type { Pack } from "./packs/pack.ts";
 export { type BackupSource, logSource, type PackSource, type SourceState } from "./packs/source.ts";
 export { receivePack } from "./packs/stream.ts";
+export { takeOver, takeOverForStart } from "./catalog/claim.ts";
+export type { Head } from "./catalog/head.ts";
+export { rebuildHead } from "./catalog/rebuild.ts";
+export { type ArchiveView, readArchive } from "./catalog/view.ts";
+export { ArchiveWriter, type ArchiveWriterOptions } from "./writer/archive-writer.ts";
+export {
+  type BackupProgress,
+  type BackupSummary,
+  runBackup,
+  runOneTimeBackup,
+} from "./writer/backup.ts";
+export type { WriterLimits } from "./writer/limits.ts";

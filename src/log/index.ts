@@ -26,7 +26,7 @@
  */
 export { type Entry, ENTRY_TYPE, type EntryType } from "../base/index.ts";
 export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./cleanup/reclaimable.ts";
-export { nextAppendedAt } from "./cleanup/segment-ages.ts";
+export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
 export { encodeFrames, FrameReader, type Frames } from "./copy/frames.ts";

@@ -72,7 +72,8 @@ export class MemoryStore implements ObjectStore {
     for await (const chunk of body.chunks()) chunks.push(new Uint8Array(chunk));
     const bytes = concatBytes(chunks);
     await this.#request("put", key, options, () => {
-      if (bytes.length !== body.sizeBytes || !md5Of(bytes).equals(body.md5)) {
+      const { sizeBytes, md5 } = body;
+      if (bytes.length !== sizeBytes || (md5 !== undefined && !md5Of(bytes).equals(md5))) {
         throw new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were stored`);
       }
       this.objects.set(key, bytes);

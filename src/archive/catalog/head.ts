@@ -1,0 +1,253 @@
+/** The object `head`: the only one that is ever replaced. `docs/format.md` describes its bytes. */
+import { crc32 } from "node:zlib";
+import {
+  assert,
+  concatBytes,
+  FieldReader,
+  FieldWriter,
+  getU32,
+  getU64,
+  ProglogError,
+  putU32,
+  putU64,
+} from "../../base/index.ts";
+import { checkFeatureLevel } from "../../log/index.ts";
+import type { KnownErasure } from "../../log/index.ts";
+import { decodeRow, encodeRow } from "../packs/row.ts";
+import type { Row, RowName } from "../packs/row.ts";
+import type { ReadableStore } from "../packs/stored.ts";
+import type { CallOptions, StoredObject } from "../stores/object-store.ts";
+import * as limits from "./limits.ts";
+
+export const HEAD_KEY = "head";
+
+/** The owner of a rebuilt `head`. The first log that has the archive's last entry becomes its owner. */
+export const NO_OWNER = "";
+
+export type ArchiveKind = "backup" | "continuous";
+
+/** The first bytes of `head`. They have their own checksum, because servers read them often. */
+export interface HeadSummary {
+  /** Random. It tells an archive from an earlier one in the same place. */
+  readonly archiveId: number;
+  /** Random for each write. It tells a writer whether a write without an answer took effect. */
+  readonly token: number;
+  /** Raised by each claim. Only the writer of this epoch may change the archive. */
+  readonly epoch: number;
+  /** The index after the last pack; 0 if there is none. */
+  readonly packsEnd: number;
+  /** Of the last pack. */
+  readonly featureLevel: number;
+  readonly kind: ArchiveKind;
+  /** A cluster id. */
+  readonly owner: string;
+}
+
+export interface Head extends HeadSummary {
+  /** The log's commit index at the last claim. If the archive ends before it, a run is unfinished. */
+  readonly goalIndex: number;
+  /** The rows of all packs: first those in the pages, then these. */
+  readonly pages: readonly PageLink[];
+  readonly rows: readonly Row[];
+  /** The epochs whose tail objects count, oldest first. */
+  readonly tails: readonly TailEpoch[];
+  /** Erasures whose records can still be in packs. */
+  readonly erasures: readonly KnownErasure[];
+}
+
+export interface PageLink extends RowName {
+  /** The index of the first entry in its first pack. */
+  readonly firstIndex: number;
+  readonly rowCount: number;
+  /** CRC-32 of the page. */
+  readonly checksum: number;
+}
+
+export interface TailEpoch {
+  readonly epoch: number;
+  /** The index after its last entry that counts; `Infinity` until the next claim has ended it. */
+  readonly end: number;
+}
+
+export interface StoredHead {
+  readonly head: Head;
+  /** For `swap`. */
+  readonly version: string;
+}
+
+const MAGIC = 0x48414c50; // "PLAH"
+const VERSION = 1;
+const KINDS = ["backup", "continuous"] as const;
+const SUMMARY_BYTES = 96;
+const AT = {
+  summaryChecksum: 4,
+  version: 8,
+  restChecksum: 12,
+  archiveId: 16,
+  token: 24,
+  epoch: 32,
+  packsEnd: 40,
+  featureLevel: 48,
+  kind: 52,
+  ownerLength: 53,
+  owner: 56,
+} as const;
+
+/** Throws `RESOURCE_EXHAUSTED` above `headBytesMax`. */
+export function encodeHead(head: Head): Uint8Array {
+  const rest = encodeRest(head);
+  const owner = new TextEncoder().encode(head.owner);
+  assert(owner.length <= SUMMARY_BYTES - AT.owner, "a cluster id has 32 characters");
+  const bytes = new Uint8Array(SUMMARY_BYTES);
+  putU32(bytes, 0, MAGIC);
+  putU32(bytes, AT.version, VERSION);
+  putU32(bytes, AT.restChecksum, crc32(rest));
+  putU64(bytes, AT.archiveId, head.archiveId);
+  putU64(bytes, AT.token, head.token);
+  putU64(bytes, AT.epoch, head.epoch);
+  putU64(bytes, AT.packsEnd, head.packsEnd);
+  putU32(bytes, AT.featureLevel, head.featureLevel);
+  bytes[AT.kind] = KINDS.indexOf(head.kind);
+  bytes[AT.ownerLength] = owner.length;
+  bytes.set(owner, AT.owner);
+  putU32(bytes, AT.summaryChecksum, crc32(bytes.subarray(AT.version)));
+  if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
+  throw new ProglogError(
+    "RESOURCE_EXHAUSTED",
+    `the head of the archive has no room for ${head.erasures.length} pending erasures: resolve the error that keeps packs from being rewritten, or use a new archive`,
+  );
+}
+
+function encodeRest({ goalIndex, pages, rows, tails, erasures }: Head): Uint8Array {
+  const fields = new FieldWriter();
+  const list = <T>(items: readonly T[], write: (item: T) => void): void => {
+    fields.u32(items.length);
+    for (const item of items) write(item);
+  };
+  fields.u64(goalIndex);
+  list(pages, ({ firstIndex, epoch, serial, rowCount, checksum }) => {
+    for (const number of [firstIndex, epoch, serial]) fields.u64(number);
+    fields.u32(rowCount);
+    fields.u32(checksum);
+  });
+  list(rows, (row) => fields.bytes(encodeRow(row)));
+  list(tails, ({ epoch, end }) => {
+    fields.u64(epoch);
+    fields.u64(end === Infinity ? 0 : end);
+  });
+  list(erasures, ({ topicId, partition, from, to, index }) => {
+    fields.u64(topicId);
+    fields.u32(partition);
+    for (const number of [from, to, index]) fields.u64(number);
+  });
+  return fields.finishAsView();
+}
+
+function damaged(location: string, why: string): ProglogError {
+  return new ProglogError(
+    "DATA_LOSS",
+    `${HEAD_KEY} in the archive ${location} is damaged: it ${why}. Delete it, then run "proglog archive verify --rebuild"`,
+    { details: { key: HEAD_KEY } },
+  );
+}
+
+function decodeSummary(bytes: Uint8Array, location: string): HeadSummary {
+  if (bytes.length < SUMMARY_BYTES) throw damaged(location, "is truncated");
+  const checksum = crc32(bytes.subarray(AT.version, SUMMARY_BYTES));
+  if (getU32(bytes, 0) !== MAGIC || getU32(bytes, AT.summaryChecksum) !== checksum)
+    throw damaged(location, "has a wrong checksum");
+  const version = getU32(bytes, AT.version);
+  const kind = KINDS[bytes[AT.kind] as number];
+  if (version !== VERSION || kind === undefined) {
+    throw new ProglogError(
+      "UNSUPPORTED_FORMAT",
+      `the archive ${location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
+    );
+  }
+  const featureLevel = getU32(bytes, AT.featureLevel);
+  checkFeatureLevel(featureLevel);
+  const owner = bytes.subarray(AT.owner, AT.owner + (bytes[AT.ownerLength] as number));
+  return {
+    archiveId: getU64(bytes, AT.archiveId),
+    token: getU64(bytes, AT.token),
+    epoch: getU64(bytes, AT.epoch),
+    packsEnd: getU64(bytes, AT.packsEnd),
+    featureLevel,
+    kind,
+    owner: new TextDecoder().decode(owner),
+  };
+}
+
+/** Throws `DATA_LOSS` or `UNSUPPORTED_FORMAT`. */
+export function decodeHead(bytes: Uint8Array, location: string): Head {
+  const summary = decodeSummary(bytes, location);
+  const rest = bytes.subarray(SUMMARY_BYTES);
+  if (crc32(rest) !== getU32(bytes, AT.restChecksum))
+    throw damaged(location, "has a wrong checksum");
+  const fields = new FieldReader(rest, (why) => damaged(location, why));
+  const list = <T>(read: () => T): T[] => {
+    const items: T[] = [];
+    for (let left = fields.u32(); left > 0; left--) items.push(read());
+    return items;
+  };
+  const goalIndex = fields.u64();
+  const pages = list(() => ({
+    firstIndex: fields.u64(),
+    epoch: fields.u64(),
+    serial: fields.u64(),
+    rowCount: fields.u32(),
+    checksum: fields.u32(),
+  }));
+  const rows = list(() => {
+    const row = decodeRow(fields.bytesAsView());
+    if (row === undefined) throw damaged(location, "has an invalid row");
+    return row;
+  });
+  const tails = list(() => ({ epoch: fields.u64(), end: fields.u64() || Infinity }));
+  const erasures = list(() => ({
+    topicId: fields.u64(),
+    partition: fields.u32(),
+    from: fields.u64(),
+    to: fields.u64(),
+    index: fields.u64(),
+  }));
+  fields.end();
+  return { ...summary, goalIndex, pages, rows, tails, erasures };
+}
+
+/** The bytes of an object; undefined if it has more than `bytesMax`. */
+export async function bytesOf(
+  { chunks }: StoredObject,
+  bytesMax: number,
+): Promise<Uint8Array | undefined> {
+  const all: Uint8Array[] = [];
+  let length = 0;
+  for await (const chunk of chunks) {
+    length += chunk.length;
+    if (length > bytesMax) return undefined;
+    all.push(chunk);
+  }
+  return concatBytes(all);
+}
+
+/** Undefined if there is no `head`. */
+export async function readHead(
+  store: ReadableStore,
+  { signal }: CallOptions = {},
+): Promise<StoredHead | undefined> {
+  const object = await store.get(HEAD_KEY, { signal });
+  if (object === undefined) return undefined;
+  const bytes = await bytesOf(object, limits.headBytesMax);
+  if (bytes === undefined) throw damaged(store.location, "is too large");
+  return { head: decodeHead(bytes, store.location), version: object.version };
+}
+
+export async function readHeadSummary(
+  store: ReadableStore,
+  { signal }: CallOptions = {},
+): Promise<HeadSummary | undefined> {
+  const object = await store.get(HEAD_KEY, { range: { from: 0, to: SUMMARY_BYTES }, signal });
+  if (object === undefined) return undefined;
+  const bytes = await bytesOf(object, limits.headBytesMax);
+  return decodeSummary(bytes ?? new Uint8Array(0), store.location);
+}

@@ -1,0 +1,56 @@
+/**
+ * Deletes the objects that `head` does not need. A sweep needs no clock, and is safe even for a
+ * deposed writer: it leaves the objects of later epochs, and a later `head` lists no other object that
+ * this writer's last one did not list. Keys that proglog does not write stay.
+ */
+import { PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
+import type { ListedObject } from "../stores/object-store.ts";
+import type { Catalog } from "./catalog.ts";
+import { asTail, nameInKey, PAGE_PREFIX } from "./keys.ts";
+import * as limits from "./limits.ts";
+import { isCounted } from "./tail.ts";
+
+/** Returns the number of deleted objects. */
+export async function sweepAll(catalog: Catalog): Promise<number> {
+  catalog.hasGarbage = false;
+  try {
+    return await sweep(catalog, [TAIL_PREFIX, PACK_PREFIX, PAGE_PREFIX]);
+  } catch (error) {
+    catalog.hasGarbage = true;
+    throw error;
+  }
+}
+
+export function sweepTail(catalog: Catalog): Promise<number> {
+  return sweep(catalog, [TAIL_PREFIX]);
+}
+
+async function sweep(catalog: Catalog, prefixes: readonly string[]): Promise<number> {
+  const { store, signal, retry } = catalog.ports;
+  const { head, isUnused } = await catalog.snapshot();
+  const isGarbage = (object: ListedObject): boolean => {
+    const tail = asTail(object);
+    if (tail !== undefined) return tail.epoch <= head.epoch && !isCounted(head, tail);
+    const name = nameInKey(object.key);
+    return name !== undefined && isUnused(object.key, name);
+  };
+  let deleted = 0;
+  const remove = async (keys: readonly string[]): Promise<void> => {
+    if (keys.length === 0) return;
+    // After an operator has emptied the place, the epochs of a new archive begin at 1 again.
+    await catalog.confirm();
+    await store.delete(keys, { signal });
+    deleted += keys.length;
+  };
+  for (const prefix of prefixes) {
+    await retry(async () => {
+      const keys: string[] = [];
+      for await (const object of store.list(prefix, { signal })) {
+        if (isGarbage(object)) keys.push(object.key);
+        if (keys.length === limits.sweptKeysMax) await remove(keys.splice(0));
+      }
+      await remove(keys);
+    });
+  }
+  return deleted;
+}

@@ -1,0 +1,65 @@
+/** Which tail objects count. No catalog lists them: `head` has only their epochs. */
+import { TAIL_PREFIX } from "../packs/row.ts";
+import type { CallOptions, ObjectStore } from "../stores/object-store.ts";
+import type { Head, TailEpoch } from "./head.ts";
+import { asTail } from "./keys.ts";
+import type { ListedTail } from "./keys.ts";
+
+/** The tail objects that continue the packs. */
+export interface TailChain {
+  readonly objects: readonly ListedTail[];
+  /** The epochs that have such objects, each with its end. */
+  readonly epochs: readonly TailEpoch[];
+  /** The index after the last entry of the archive; 0 if it has none. */
+  readonly nextIndex: number;
+  /** The first index that no object has, although later entries count. */
+  readonly missingIndex: number | undefined;
+}
+
+export async function listTail(
+  store: Pick<ObjectStore, "list">,
+  { signal }: CallOptions,
+): Promise<ListedTail[]> {
+  const found: ListedTail[] = [];
+  for await (const object of store.list(TAIL_PREFIX, { signal })) {
+    const tail = asTail(object);
+    if (tail !== undefined) found.push(tail);
+  }
+  return found;
+}
+
+/**
+ * Whether a tail object has entries after the packs, and is not a late upload of a deposed writer.
+ * After a take-over, the new owner has other entries at those indexes.
+ */
+export function isCounted(head: Pick<Head, "packsEnd" | "tails">, object: ListedTail): boolean {
+  const end = head.tails.find(({ epoch }) => epoch === object.epoch)?.end ?? 0;
+  return object.nextIndex > head.packsEnd && object.nextIndex <= end;
+}
+
+/** `listed` is in the order of its keys. */
+export function chainOf(
+  head: Pick<Head, "packsEnd" | "tails">,
+  listed: readonly ListedTail[],
+): TailChain {
+  const counted = listed.filter((object) => isCounted(head, object));
+  const objects: ListedTail[] = [];
+  const epochs: TailEpoch[] = [];
+  let nextIndex = head.packsEnd;
+  let missingIndex: number | undefined;
+  for (const { epoch, end } of head.tails) {
+    const start = nextIndex;
+    for (const object of counted) {
+      if (object.epoch !== epoch || object.nextIndex <= nextIndex) continue;
+      if (object.firstIndex > nextIndex) missingIndex ??= nextIndex;
+      objects.push(object);
+      nextIndex = object.nextIndex;
+    }
+    if (end !== Infinity && end > nextIndex) {
+      missingIndex ??= nextIndex;
+      nextIndex = end;
+    }
+    if (nextIndex > start) epochs.push({ epoch, end: nextIndex });
+  }
+  return { objects, epochs, nextIndex, missingIndex };
+}

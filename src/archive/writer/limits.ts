@@ -1,0 +1,51 @@
+export * from "../limits.ts";
+
+const MiB = 1024 * 1024;
+const MINUTE_MS = 60 * 1000;
+const DAY_MS = 24 * 60 * MINUTE_MS;
+
+/** The limits of a writer. Tests and the simulator lower them. */
+export interface WriterLimits {
+  /** The tail pauses while more closed segments wait for their packs, which have the same entries. */
+  readonly waitingSegmentsMax: number;
+  /** A pack is made before its segment ends if the tail has this many objects or epochs, or this age. */
+  readonly tailObjectsMax: number;
+  readonly tailEpochsMax: number;
+  readonly tailAgeMsMax: number;
+  /** Packs that are being read or uploaded. A backup has each of them in memory. */
+  readonly packUploadsMax: number;
+  /** The time between two looks for closed segments, and between two writes of `head` for packs. */
+  readonly packIntervalMs: number;
+  /** The time between two rounds of erasure and retention. */
+  readonly maintenanceIntervalMs: number;
+  /** A backup rewrites packs before its end if `head` has this many erasures. */
+  readonly pendingErasuresMax: number;
+  /** The rate at which a server rewrites packs. */
+  readonly rewriteBytesPerSecond: number;
+  /** The packs that a server examines for removed records in one round. */
+  readonly examinedPacksMax: number;
+  /** The longest time between two sweeps. Only they find the late uploads of former writers. */
+  readonly sweepIntervalMs: number;
+  /** A follower reads `head` this often while a closed segment waits, and less often while nothing changes. */
+  readonly headPollMs: number;
+  /** Default: that of the catalog. */
+  readonly pageRowsMax?: number;
+}
+
+export const writerLimits: WriterLimits = {
+  waitingSegmentsMax: 2,
+  tailObjectsMax: 3_600,
+  tailEpochsMax: 64,
+  tailAgeMsMax: DAY_MS,
+  packUploadsMax: 2,
+  packIntervalMs: 1_000,
+  maintenanceIntervalMs: 10 * MINUTE_MS,
+  pendingErasuresMax: 20_000,
+  rewriteBytesPerSecond: 32 * MiB,
+  examinedPacksMax: 600,
+  sweepIntervalMs: DAY_MS,
+  headPollMs: 10_000,
+};
+
+/** How often a backup continues to a later read barrier, because the server deleted records meanwhile. */
+export const backupRoundsMax = 64;

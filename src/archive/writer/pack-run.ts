@@ -1,0 +1,161 @@
+import { ProglogError } from "../../base/index.ts";
+import type { Clock } from "../../base/index.ts";
+import type { KnownErasure } from "../../log/index.ts";
+import type { Catalog } from "../catalog/catalog.ts";
+import { readArchive } from "../catalog/view.ts";
+import type { Pack } from "../packs/pack.ts";
+import type { Row } from "../packs/row.ts";
+import type { BackupSource } from "../packs/source.ts";
+
+/** Entries that the log deleted before they were in a pack: from `fromIndex` to `toIndex`. */
+export interface Gap {
+  readonly fromIndex: number;
+  readonly toIndex: number;
+}
+
+/** The gaps before the packs that were added since the packs ended at `formerEnd`. */
+export function gapsAfter(packs: readonly Row[], formerEnd: number): Gap[] {
+  const added = packs.slice(packs.findLastIndex(({ after }) => after.index <= formerEnd) + 1);
+  return added.flatMap(({ before }, at) => {
+    const fromIndex = added[at - 1]?.after.index ?? formerEnd;
+    return fromIndex > 0 && fromIndex < before.index
+      ? { fromIndex, toIndex: before.index - 1 }
+      : [];
+  });
+}
+
+export interface PackRunOptions {
+  readonly catalog: Catalog;
+  readonly source: BackupSource;
+  readonly clock: Clock;
+  readonly uploadsMax: number;
+  /** Uploaded packs are listed together after this time; with `Infinity`, only at the end. */
+  readonly listAfterMs: number;
+  readonly onUploaded: (row: Row) => void;
+  /** Called after each write of `head`. */
+  readonly onListed: () => Promise<void> | void;
+}
+
+interface Uploaded {
+  readonly row: Row;
+  readonly erasures: readonly KnownErasure[];
+}
+
+/**
+ * Copies a log into packs, from the end of those in `head`. Backups and the continuous writer share
+ * it. An archive has one run at a time, and after an error the next one begins at `head` again.
+ */
+export class PackRun {
+  /** The index after the last pack that was made; 0 if there is none. */
+  nextIndex: number;
+  /** The packs of this run can be restored only if the archive reaches this index. */
+  needs = 0;
+  readonly #options: PackRunOptions;
+  /** In the order of their indexes. */
+  readonly #uploading: Promise<Uploaded>[] = [];
+  readonly #unlisted: Uploaded[] = [];
+  #listedAtMs: number;
+
+  private constructor(options: PackRunOptions) {
+    this.#options = options;
+    this.nextIndex = options.catalog.head.packsEnd;
+    this.#listedAtMs = options.clock.monotonic();
+  }
+
+  /** Lists the packs that `copy` makes. If it fails, those that are not listed yet are given up. */
+  static async with(options: PackRunOptions, copy: (run: PackRun) => Promise<void>): Promise<void> {
+    await options.catalog.settle();
+    const run = new PackRun(options);
+    try {
+      await copy(run);
+      while (run.#uploading.length > 0) await run.#awaitUpload();
+      await run.#list();
+    } finally {
+      for (const result of await Promise.allSettled(run.#uploading)) {
+        if (result.status === "fulfilled") run.#unlisted.push(result.value);
+      }
+      for (const { row } of run.#unlisted) options.catalog.release(row);
+    }
+  }
+
+  /** Makes packs of the entries up to `lastIndex` that the log still has. It began at `firstIndex`. */
+  async copy(firstIndex: number, lastIndex: number): Promise<void> {
+    const { catalog, source, clock, uploadsMax, listAfterMs } = this.#options;
+    const { retry, signal } = catalog.ports;
+    for (let from = Math.max(this.nextIndex, firstIndex); from <= lastIndex;) {
+      const pack = await retry(() => source.pack(from, lastIndex, signal)).catch(unlessDeleted);
+      if (pack === undefined) {
+        from = await this.#firstIndexAfter(from);
+        continue;
+      }
+      const upload = this.#upload(pack, this.nextIndex);
+      // It is awaited later, in its order.
+      upload.catch(() => undefined);
+      this.#uploading.push(upload);
+      from = this.nextIndex = pack.facts.after.index;
+      this.needs = Math.max(this.needs, pack.facts.needs);
+      if (this.#uploading.length >= uploadsMax) await this.#awaitUpload();
+      if (clock.monotonic() - this.#listedAtMs >= listAfterMs) await this.#list();
+    }
+  }
+
+  /** Where the log begins, now that retention has deleted the entry `index`. */
+  async #firstIndexAfter(index: number): Promise<number> {
+    const { catalog, source } = this.#options;
+    const { retry, signal } = catalog.ports;
+    const { firstIndex, commitIndex } = await retry(() => source.barrier(signal));
+    // Only from the entry that moved the log start can a restore do without the deleted entries.
+    this.needs = Math.max(this.needs, commitIndex);
+    if (firstIndex > index) return firstIndex;
+    const message = `retention deleted entries after index ${index} while they were copied: try again`;
+    throw new ProglogError("UNAVAILABLE", message);
+  }
+
+  async #upload(pack: Pack, formerEnd: number): Promise<Uploaded> {
+    const { catalog, onUploaded } = this.#options;
+    const first = pack.facts.before.index;
+    const isGap = formerEnd > 0 && first > formerEnd;
+    // The pack replaces the tail, and no pack will have the erasures in the gap.
+    const known = isGap ? [...pack.earlierErasures, ...((await tailErasures(catalog)) ?? [])] : [];
+    const missed = known.filter(({ index }) => index >= formerEnd && index < first);
+    const row = await catalog.upload(pack);
+    onUploaded(row);
+    return { row, erasures: [...missed, ...pack.erasures] };
+  }
+
+  async #awaitUpload(): Promise<void> {
+    const uploaded = await this.#uploading.shift();
+    if (uploaded !== undefined) this.#unlisted.push(uploaded);
+  }
+
+  async #list(): Promise<void> {
+    const { catalog, clock, onListed } = this.#options;
+    const added = this.#unlisted;
+    if (added.length === 0) return;
+    await catalog.update(({ head, packs }) => ({
+      packs: [...packs, ...added.map(({ row }) => row)],
+      erasures: [...head.erasures, ...added.flatMap(({ erasures }) => erasures)],
+    }));
+    this.#listedAtMs = clock.monotonic();
+    for (const { row } of added.splice(0)) catalog.release(row);
+    await onListed();
+  }
+}
+
+function unlessDeleted(error: unknown): undefined {
+  if (error instanceof ProglogError && error.code === "OFFSET_OUT_OF_RANGE") return undefined;
+  throw error;
+}
+
+/** The erasures in the stored tail; undefined if it is damaged. */
+export async function tailErasures(catalog: Catalog): Promise<readonly KnownErasure[] | undefined> {
+  const { store, signal, retry } = catalog.ports;
+  if (catalog.head.tails.length === 0) return [];
+  try {
+    const view = await retry(() => readArchive(store, { signal }));
+    return view?.erasures.slice(view.head.erasures.length);
+  } catch (error) {
+    if (error instanceof ProglogError && error.code === "DATA_LOSS") return undefined;
+    throw error;
+  }
+}

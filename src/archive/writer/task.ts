@@ -1,0 +1,70 @@
+import { AssertionError, ProglogError } from "../../base/index.ts";
+import type { Clock, Random } from "../../base/index.ts";
+import { backoffMs } from "../stores/retry.ts";
+
+export interface TaskOptions {
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly signal: AbortSignal;
+  /** Does what is due, and returns the time until it is called again. */
+  readonly step: () => Promise<number>;
+  /** Called after each step, with its error. It can return a wait that replaces the backoff. */
+  readonly onOutcome: (error: ProglogError | undefined) => number | undefined;
+}
+
+/** Repeats a step until the signal is aborted, with a backoff after failures. */
+export class Task {
+  /** Rejects only with an `AssertionError`. */
+  readonly ended: Promise<void>;
+  readonly #options: TaskOptions;
+  #isWoken = false;
+  #endSleep: (() => void) | undefined;
+
+  constructor(options: TaskOptions) {
+    this.#options = options;
+    options.signal.addEventListener("abort", () => this.wake(), { once: true });
+    this.ended = this.#run();
+  }
+
+  /** Makes the next step begin without a wait. */
+  wake(): void {
+    this.#isWoken = true;
+    this.#endSleep?.();
+  }
+
+  async #run(): Promise<void> {
+    const { random, signal, step, onOutcome } = this.#options;
+    const isOver = (): boolean => signal.aborted;
+    // The owner's constructor ends first.
+    await Promise.resolve();
+    for (let failures = 0; !isOver();) {
+      this.#isWoken = false;
+      const outcome = await step().catch(asFailure);
+      if (isOver()) return;
+      if (typeof outcome === "number") {
+        failures = 0;
+        onOutcome(undefined);
+        await this.#sleep(outcome);
+      } else {
+        failures += 1;
+        await this.#sleep(onOutcome(outcome) ?? backoffMs(failures, random));
+      }
+    }
+  }
+
+  async #sleep(ms: number): Promise<void> {
+    if (this.#isWoken || ms <= 0) return;
+    let cancel = (): void => undefined;
+    await new Promise<void>((resolve) => {
+      this.#endSleep = resolve;
+      cancel = this.#options.clock.after(ms, resolve);
+    });
+    cancel();
+  }
+}
+
+/** No failure of the archive may end the server. */
+function asFailure(error: unknown): ProglogError {
+  if (error instanceof AssertionError) throw error;
+  return ProglogError.from(error);
+}
