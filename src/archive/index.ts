@@ -24,3 +24,17 @@ export {
   runOneTimeBackup,
 } from "./writer/backup.ts";
 export type { WriterLimits } from "./writer/limits.ts";
+export { archiveEntrySource } from "./restore/entry-source.ts";
+export {
+  type ArchiveDescription,
+  type ArchivePoint,
+  configurationAtEnd,
+  describeArchive,
+  planRestore,
+  type RestorableRange,
+  type RestorePlan,
+  type RestoreTarget,
+} from "./restore/plan.ts";
+export type { Progress } from "./restore/reading.ts";
+export { restoreLog } from "./restore/restore.ts";
+export { verifyArchive } from "./restore/verify.ts";

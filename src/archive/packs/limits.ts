@@ -17,3 +17,7 @@ export const restoreSyncBytes: number = 4 * MiB;
 export const rereadsMax = 8;
 /** The time for which a restore or a check repeats a failed request. */
 export const readRetriesMsMax = 60_000;
+/** What an entry counts for `restoreSyncBytes` besides its payload: about its memory. */
+export const restoredEntryBytes = 256;
+/** The time for which repair keeps a catalog, and waits after the archive did not have its entries. */
+export const repairPauseMs = 30_000;

@@ -1,6 +1,5 @@
 /** Builds packs and tail objects from entries. */
 import { createHash } from "node:crypto";
-import type { Hash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   assert,
@@ -100,7 +99,6 @@ export class PackBuilder {
   readonly #side: Uint8Array;
   readonly #indexes: Indexes;
   readonly #hash = createHash("sha256");
-  readonly #md5 = createHash("md5");
 
   private constructor(start: PrefixMarker) {
     this.entries = new EntryFacts(cursorOfMarker(start));
@@ -122,7 +120,6 @@ export class PackBuilder {
       this.#indexes.note(entries[at] as Entry, logBytes + (positions[at] as number));
     this.entries.add(frames);
     this.#hash.update(bytes);
-    this.#md5.update(bytes);
   }
 
   /** `frames` yields the bytes of all added frames again. */
@@ -153,7 +150,7 @@ export class PackBuilder {
       sha256: new Uint8Array(this.#hash.digest()),
     };
     const erased = { erasures: entries.erasures.all, earlierErasures: erasuresIn(start.state) };
-    return prepared(facts, erased, this.#md5, async function* () {
+    return prepared(facts, erased, async function* () {
       yield* inSteps(side);
       yield* frames();
       for (const section of [index, time, parts]) yield* inSteps(section);
@@ -173,7 +170,6 @@ export class PackBuilder {
   async #hashInSteps(bytes: Uint8Array): Promise<void> {
     for (const step of inSteps(bytes)) {
       this.#hash.update(step);
-      this.#md5.update(step);
       if (step.length < bytes.length) await nextTurn();
     }
   }
@@ -196,13 +192,7 @@ export function tailObject(
     sectionBytes: { side: 0, log: entries.logBytes, index: 0, time: 0, parts: 0 },
     sha256: new Uint8Array(SHA256_BYTES),
   };
-  const md5 = chunks.reduce((hash, chunk) => hash.update(chunk), createHash("md5"));
-  return prepared(
-    facts,
-    { erasures: entries.erasures.all, earlierErasures: [] },
-    md5,
-    () => chunks,
-  );
+  return prepared(facts, { erasures: entries.erasures.all, earlierErasures: [] }, () => chunks);
 }
 
 function countsOf({ after, erasures, batchBytes, defaultBytes }: EntryFacts) {
@@ -212,7 +202,6 @@ function countsOf({ after, erasures, batchBytes, defaultBytes }: EntryFacts) {
 function prepared(
   facts: RowFacts,
   erased: Pick<Pack, "erasures" | "earlierErasures">,
-  sectionsMd5: Hash,
   sections: Chunks,
 ): Pack {
   assert(facts.after.index > facts.before.index, "an object has at least one entry");
@@ -222,8 +211,7 @@ function prepared(
       yield* sections();
       yield encodeRow(row);
     }
-    const md5 = sectionsMd5.copy().update(encodeRow(row)).digest();
-    return { key: keyOf(row), row, body: { sizeBytes: objectBytes(row), md5, chunks } };
+    return { key: keyOf(row), row, body: { sizeBytes: objectBytes(row), chunks } };
   };
   return { ...erased, facts, named };
 }

@@ -72,7 +72,7 @@ const AT = {
 
 /** A number in a key. All have the same length, so that keys are sorted like their numbers. */
 export function keyNumber(number: number): string {
-  return String(number).padStart(20, "0");
+  return String(number).padStart(16, "0");
 }
 
 /** `packs/<first index>-<epoch>-<serial>` or `tail/<epoch>/<first index>-<next index>`. */

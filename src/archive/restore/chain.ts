@@ -188,20 +188,3 @@ function exactFrom({ runStart, waiting }: Link, logStart: number): number {
   if (logStart < runStart) return Number.POSITIVE_INFINITY;
   return waiting.find(({ after }) => after.index > logStart)?.needs ?? 0;
 }
-
-/** The newest exact index that was appended at or before a time; undefined if there is none. */
-export async function exactIndexAt(
-  store: ReadableStore,
-  rows: ArchiveRows,
-  timeMs: number,
-  options: CallOptions = {},
-): Promise<number | undefined> {
-  const chain = new Chain(store, rows, options);
-  const { index } = await chain.indexAt(timeMs);
-  const link = chain.with(index);
-  if (link !== undefined && chain.isExact(link, index, await chain.logStartAt(link, index)))
-    return index;
-  return chain.links.findLast(
-    (each) => each.lastIndex < index && chain.isExact(each, each.lastIndex, each.logStartAfter),
-  )?.lastIndex;
-}
