@@ -78,6 +78,7 @@ const DEFERRED = [
   "schemas",
   "auth",
   "client",
+  "archive",
 ];
 
 const TIMERS = "setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate";

@@ -1,11 +1,15 @@
 import { setFlagsFromString } from "node:v8";
 import { silentObserver } from "../base/index.ts";
-import type { ProglogError } from "../base/index.ts";
+import type { ArchiveStatus, ProglogError } from "../base/index.ts";
 import type { Profile } from "../gossip/index.ts";
+import { directoryState } from "../log/index.ts";
 import type { Disk } from "../log/index.ts";
 import type { Membership } from "../membership/index.ts";
 import type { Replica, ReplicaTiming } from "../replica/index.ts";
 import { Tails } from "../service/index.ts";
+import { Archiving, storeOf } from "./archive/archiving.ts";
+import { nameRestored, restoreForStart } from "./archive/restore.ts";
+import type { StartOptions } from "./archive/restore.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { openClusterLog } from "./cluster/forwarding.ts";
 import { AgentGossip, hadOthers } from "./cluster/gossip.ts";
@@ -30,7 +34,8 @@ import { StopStack } from "./stop-stack.ts";
 
 export interface AgentOptions extends ObservationOptions {
   /**
-   * Called once when this server cannot continue: its disk failed, or it was removed from its cluster. After a failed
+   * Called once when this server cannot continue: its disk failed, it was removed from its cluster, or with
+   * `archiveRestore`, another server took its archive. After a failed
    * fsync, a retry could report data as durable that is lost, so the process should end immediately, without `close`.
    */
   readonly onFailure?: ((error: ProglogError) => void) | undefined;
@@ -79,6 +84,8 @@ export interface Agent extends AsyncDisposable {
   readonly commitLog: ClusterCommitLog;
   /** The Raft replica of this server: leader, members, and changes of them. */
   readonly replica: Replica;
+  /** The continuous archive as this server sees it; undefined without the setting `archive`. */
+  archiveStatus(): ArchiveStatus | undefined;
   /** Hands the leadership over, rejects new calls, completes running ones, and closes everything. */
   close(): Promise<void>;
 }
@@ -107,6 +114,18 @@ async function checkSecurity(config: AgentConfig): Promise<void> {
   const { clusterName } = config;
   const options = { clusterName, logName: LOG_NAME, observer: silentObserver };
   (await Security.open(config, options)).close();
+}
+
+/** Restores an empty data directory if the settings ask for it, and gives a restored one its names. */
+async function prepareDirectory(
+  config: AgentConfig,
+  store: StartOptions["store"] | undefined,
+  options: Omit<StartOptions, "store">,
+): Promise<void> {
+  const state = await directoryState(config.dataDir, options.disk);
+  const restores = store && config.archiveRestore && (state === "none" || state === "incomplete");
+  if (restores === true) await restoreForStart(config, { store, ...options });
+  if (restores === true || state === "unnamed") await nameRestored(config, options);
 }
 
 /** Starts the parts in order. Each needs those before it. */
@@ -140,9 +159,14 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   });
   stops.started(() => health?.close() ?? Promise.resolve());
   await checkSecurity(config);
+  const store = storeOf(config, options.env ?? process.env, observer);
+  await prepareDirectory(config, store, { observer, disk, signal });
   const data = await openDataLog(config, { observer: heard, disk, onFailure, ...startsAs(config) });
   stops.started(() => data.close());
   status.opened(data);
+  const archiving = store && new Archiving(config, { store, data, observer, onFailure });
+  stops.started(async () => archiving?.close());
+  const archiveStatus = (): ArchiveStatus | undefined => archiving?.status;
   signal?.throwIfAborted();
 
   const { clusterName, name, replicaId } = data.directory.meta;
@@ -173,10 +197,15 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
       bytesMax: config.retentionTotalBytes,
       rewriteGroups: (topic) => rewriteGroups(topic),
     },
+    lastSource: archiving?.entries,
+    archiveStatus,
     timing: options.timing,
   });
   stops.started(() => cluster.close());
   const { replica } = cluster;
+  archiving?.follow(replica);
+  let hasServed = false;
+  stops.started(async () => (hasServed ? archiving?.finish() : archiving?.close()));
   await seedRetention(replica, config, observer);
   signal?.throwIfAborted();
 
@@ -219,6 +248,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   drain = () => listeners.drain();
   telemetry.onCollect(() => {
     cluster.collect();
+    archiving?.collect();
     const gauges = {
       ...status.gauges(replica),
       followers: tails.count,
@@ -247,6 +277,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   // A stop begins with the last of these: not ready, hand over the leadership, complete running calls.
   stops.started(() => listeners.drain());
   stops.started(() => cluster.retire());
+  stops.started(async () => archiving?.flushBeforeHandOver());
 
   const whenReady = new Promise<void>((resolve) => {
     status.onChange((isReady) => {
@@ -255,6 +286,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
       if (isReady) resolve();
     });
   });
+  hasServed = true;
   health?.setStarted();
   status.listening(rpcAddress, httpAddress);
   const whenClosing = new Promise<void>((resolve) => {
@@ -269,7 +301,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const { membership, address: gossipAddress } = gossip;
   const healthAddress = health?.address;
   const forClients = { rpcAddress, httpAddress, externalAddress, kafkaAddress };
-  const inside = { commitLog: new AgentCommitLog(topics), membership, replica };
+  const inside = { commitLog: new AgentCommitLog(topics), membership, replica, archiveStatus };
   return {
     ...forClients,
     gossipAddress,

@@ -30,6 +30,8 @@ export interface DataLogOptions {
   readonly waitsIfNew?: boolean | undefined;
   /** Reject a directory without a log instead of creating one. */
   readonly mustExist?: boolean | undefined;
+  /** Create a new log for a restore. The caller completes it with `directory.finishFirstStart`. */
+  readonly restores?: boolean | undefined;
   /** Change no file. */
   readonly readOnly?: boolean | undefined;
   /** Opened by a command, not by a server: the directory may belong to any user. */
@@ -66,6 +68,7 @@ export async function openDataLog(
     readOnly,
     offline,
     waitsIfNew,
+    restores: options.restores,
     random,
     observer,
   });
@@ -90,7 +93,7 @@ export async function openDataLog(
       ...(observer === undefined ? {} : { observer }),
       ...(onFailure === undefined ? {} : { onFailure }),
     });
-    await directory.finishFirstStart();
+    if (options.restores !== true) await directory.finishFirstStart();
     const close = async (): Promise<void> => {
       try {
         await log.close();

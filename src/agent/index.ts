@@ -28,6 +28,13 @@
  * Signals, exit codes and messages for people belong to the command line (`cli/`).
  */
 export { type Agent, type AgentOptions, letHeapGrow, startAgent } from "./agent.ts";
+export {
+  restoreDataDirectory,
+  type RestoreDirectoryOptions,
+  type RestoredDirectory,
+  takeOverArchive,
+  type TakenOver,
+} from "./archive/restore.ts";
 export { completeConfig, type ConfigSources, loadConfig } from "./config/config.ts";
 export {
   type DataLog,

@@ -64,5 +64,6 @@ export const workLeaderWaitMs = 2_000;
 /** The range of `archive-interval`. Each upload is two requests, which a store bills. */
 export const archiveIntervalMsMin = 10;
 export const archiveIntervalMsMax = 3_600_000;
-/** The time that a stopping leader waits for its last upload. */
+/** The time that a stopping leader waits for its uploads: before it hands over, and at its end. */
+export const archiveHandOverMsMax = 1_000;
 export const archiveFlushMsMax = 10_000;

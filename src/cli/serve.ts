@@ -37,12 +37,12 @@ async function runServer(
   config: AgentConfig,
   access: ClientAccess | undefined,
 ): Promise<void> {
-  const { signal, json, terminal, exit } = context;
+  const { signal, json, terminal, exit, env } = context;
   if (context.ownsProcess) letHeapGrow();
   // After a failed fsync nothing may be acknowledged or written, so the process ends without a shutdown.
   const onFailure = (error: ProglogError): void => exit(context.report(error));
   const settings: AgentConfig = json ? { ...config, logFormat: "json" } : config;
-  const options = { logs: context.stderr, version: version(), onFailure, signal };
+  const options = { logs: context.stderr, version: version(), onFailure, signal, env };
   await using agent = await startAgent(settings, options);
   const isJson = settings.logFormat === "json";
   if (!isJson) warnAndAnnounceAccess(terminal, config);

@@ -34,6 +34,7 @@ export { cursorOfMarker, ReplayedState } from "./copy/replayed-state.ts";
 export {
   type DataDirectory,
   type DataDirectoryOptions,
+  directoryState,
   openDataDirectory,
 } from "./directory/data-directory.ts";
 export { diskFull } from "./disk/disk-errors.ts";

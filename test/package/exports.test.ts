@@ -19,7 +19,7 @@ const NAMES: Readonly<Record<string, string>> = {
     newClusterId nextAppendedAt offsetsOf openDataDirectory openLog overlayDisk partsOf planChange
     realDisk syncDirectory syncDirectorySync topicsIn`,
   "./agent": `IpcClient SETTINGS completeConfig keyOf letHeapGrow loadConfig openDataLog
-    parseAddress recoverDataLog startAgent startReplica`,
+    parseAddress recoverDataLog restoreDataDirectory startAgent startReplica takeOverArchive`,
   "./browser": "HttpLog ProglogError connect textOf",
   "./testing": "startTestServer",
 };

@@ -22,7 +22,9 @@ async function metricsOfUsedServer(t: Parameters<typeof startServer>[0]): Promis
   const made = await credentials();
   const { serverTlsCertFile, serverTlsKeyFile } = writeServerFiles(files, made);
   const tlsFiles = { serverTlsCertFile, serverTlsKeyFile };
-  const agent = await startServer(t, { ...tlsFiles, healthPort: "auto", kafkaPort: "auto" });
+  const ports = { healthPort: "auto", kafkaPort: "auto" } as const;
+  const archive = join(files, "archive");
+  await using agent = await startServer(t, { ...tlsFiles, ...ports, archive });
   const tls = { ca: made.authority.cert };
   await using client = connect(agent.rpcAddress, { tls });
   await client.produce({ value: Buffer.from("x") });

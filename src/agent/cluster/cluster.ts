@@ -1,5 +1,5 @@
 import type { ArchiveStatus, Observer, ProglogError } from "../../base/index.ts";
-import type { DataDirectory } from "../../log/index.ts";
+import type { DataDirectory, EntrySource } from "../../log/index.ts";
 import { initialConfiguration } from "../../replica/index.ts";
 import type { Replica, ReplicaTiming, TotalRetentionOptions } from "../../replica/index.ts";
 import type { Gate, GroupControl } from "../../service/index.ts";
@@ -37,6 +37,8 @@ export interface ClusterOptions {
   /** Checks commands that other servers forward for their clients. Undefined without access control. */
   readonly gate?: Gate | undefined;
   readonly status: Pick<Status, "describe" | "stands">;
+  /** Repairs the log if no other server can. */
+  readonly lastSource?: EntrySource | undefined;
   /** For the answer to `GetStatus`. */
   readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
   readonly observer: Observer;
@@ -126,7 +128,7 @@ export class Cluster {
   /** An only voter is the leader when this resolves. Other servers are connected as soon as gossip finds them. */
   static async start(data: DataLog, options: ClusterOptions): Promise<Cluster> {
     const { security, status, observer, onFailure, ports = {} } = options;
-    const { timing, catchUpBytesPerSecond, totalRetention } = options;
+    const { timing, catchUpBytesPerSecond, totalRetention, lastSource } = options;
     const addresses = new PeerAddresses();
     const links = new Links({
       directory: data.directory,
@@ -146,6 +148,7 @@ export class Cluster {
         timing,
         catchUpBytesPerSecond,
         totalRetention,
+        lastSource,
         observer,
         clock: ports.clock,
         random: ports.random,

@@ -10,7 +10,7 @@ import { FaultDisk } from "../../../sim/disk/index.ts";
 import type { CrashOptions } from "../../../sim/disk/index.ts";
 import { ProglogError, seededRandom } from "../../base/index.ts";
 import type { ErrorCode } from "../../base/index.ts";
-import { openDataDirectory } from "./data-directory.ts";
+import { directoryState, openDataDirectory } from "./data-directory.ts";
 import type { DataDirectory, DataDirectoryOptions } from "./data-directory.ts";
 
 const run = promisify(execFile);
@@ -387,3 +387,53 @@ test("removing deletes everything, and an interrupted removal never leaves a log
     await openDataDirectory("/data", { disk: disk.crash({ keep: "random" }) });
   }
 });
+
+test("after a power failure at any call of a restore, its log is complete or no server starts from it", async () => {
+  const SEGMENT = "/data/logs/default/00000000000000000001.log";
+  const restore = async (disk: FaultDisk): Promise<void> => {
+    const data = await openDataDirectory("/data", { disk, restores: true });
+    assert.deepEqual(await disk.list("/data/logs/default"), []);
+    const file = await disk.open(SEGMENT, "replace");
+    await disk.syncDirectory("/data/logs/default");
+    await file.write(new Uint8Array(10), 0);
+    await file.sync();
+    await file.close();
+    await data.finishFirstStart();
+  };
+  const states = new Set<string>();
+  for (const [number, cut] of CUTS.entries()) {
+    for (let stop = 0, calls = 1; stop <= calls; stop++) {
+      const disk = new FaultDisk({ random: seededRandom(100 * number + stop) });
+      disk.stopAfter(stop);
+      await Promise.race([restore(disk), disk.stopped]);
+      calls = Math.max(calls, disk.callCount);
+      const after = disk.crash(cut);
+      const state = await directoryState("/data", after);
+      states.add(state);
+      if (state === "none") assert.equal(after.medium.has(SEGMENT), false);
+      if (state === "incomplete") {
+        const start = openDataDirectory("/data", { disk: after });
+        await assert.rejects(start, refusal("CONFIGURATION", "has not ended"));
+      }
+      if (state !== "unnamed") await restore(after);
+      assert.equal(await (await after.open(SEGMENT, "read")).size(), 10);
+      const data = await openDataDirectory("/data", { disk: after });
+      await data.name({ name: "b", clusterName: "green" });
+      assert.equal(await directoryState("/data", after), "used");
+      await openDataDirectory("/data", { disk: after, name: "b", clusterName: "green" });
+    }
+  }
+  assert.deepEqual([...states].toSorted(), ["incomplete", "none", "unnamed"]);
+});
+
+test("a restore changes nothing in a directory that is not empty", () =>
+  withDirectory(async (path) => {
+    await mkdir(join(path, "lost+found"));
+    await writeFile(join(path, "notes.txt"), "");
+    const restore = (): Promise<unknown> => openDataDirectory(path, { restores: true });
+    await assert.rejects(restore(), refusal("CONFIGURATION", "is not empty", "notes.txt"));
+    assert.deepEqual(await readdir(path), ["lost+found", "notes.txt"]);
+    await rm(join(path, "notes.txt"));
+    await (await openFinished(path, { restores: true })).close();
+    await assert.rejects(restore(), refusal("CONFIGURATION", "the log of a server"));
+  }));

@@ -7,7 +7,14 @@ import { directoryError } from "../disk/disk-errors.ts";
 import type { Disk } from "../disk/disk.ts";
 import { overlayDisk } from "../disk/overlay-disk.ts";
 import { ownersDisk, realDisk } from "../disk/real-disk.ts";
-import { decodeMeta, encodeMeta, newClusterId, newMeta, unsupported } from "../format/meta-file.ts";
+import {
+  decodeMeta,
+  encodeMeta,
+  INCOMPLETE_RESTORE,
+  newClusterId,
+  newMeta,
+  unsupported,
+} from "../format/meta-file.ts";
 import type { Meta } from "../format/meta-file.ts";
 import { spareSpaceDisk } from "../free-space.ts";
 import * as limits from "../limits.ts";
@@ -23,6 +30,10 @@ const UNFINISHED_META_FILE = "meta.json.tmp";
 const NEXT = ".next";
 /** A file that is deleted to free space on a full disk (`spareSpaceDisk`). */
 const SPARE_FILE = "spare-space";
+/** Exists from a restore until the first start of a server, which chooses the names. */
+const UNNAMED_FILE = "restored";
+/** Files that an empty directory may have. */
+const IGNORED_FILE = /^(?:lost\+found|LOCK\..*\.sock|spare-space|meta\.json\.next)$/;
 const LOGS = "logs";
 const DEFAULT_LOG = "default";
 const LOG_NAME = /^[a-z0-9][a-z0-9._-]{0,127}$/;
@@ -40,6 +51,11 @@ export interface DataDirectoryOptions {
   readonly nameIfNew?: string | undefined;
   /** Whether a new directory belongs to no cluster until `joinCluster`. */
   readonly waitsIfNew?: boolean | undefined;
+  /**
+   * Whether a restore creates the log. The directory must be empty, or have an incomplete restore,
+   * which is deleted. Until `finishFirstStart`, no version opens it for another purpose.
+   */
+  readonly restores?: boolean | undefined;
   readonly random?: Random | undefined;
   /** Default: the disk of this machine. Other disks are not locked. */
   readonly disk?: Disk | undefined;
@@ -79,8 +95,12 @@ export interface DataDirectory extends AsyncDisposable {
    * cluster and this one reject each other.
    */
   leaveCluster(): Promise<string>;
+  /** Gives a restored directory its final names. */
+  name(names: Pick<Meta, "name" | "clusterName">): Promise<void>;
   /** Call this once the log is durable. After that, a missing log is a data loss. */
   finishFirstStart(): Promise<void>;
+  /** Deletes the files that an incomplete restore has written. */
+  emptyLogs(): Promise<void>;
   /** Deletes all logs and the identity, then closes. */
   remove(): Promise<void>;
   /** Releases the lock. */
@@ -115,7 +135,9 @@ export async function openDataDirectory(
     }
     const lock = isReal ? await take(directory, readOnly) : undefined;
     try {
-      const { meta, fresh } = await identify(disk, directory, options);
+      const { meta, fresh } = await (options.restores === true
+        ? beginRestore(disk, directory, options)
+        : identify(disk, directory, options));
       await disk.makeDirectory(join(directory, LOGS, DEFAULT_LOG));
       // Also if everything exists: a process that was killed may have created it without an fsync.
       await disk.syncDirectory(join(directory, LOGS));
@@ -128,6 +150,26 @@ export async function openDataDirectory(
   } catch (error) {
     spares?.[Symbol.dispose]();
     throw directoryError(directory, error);
+  }
+}
+
+/**
+ * - `none`: no server has begun a log here, and no restore.
+ * - `incomplete`: a restore has begun, and has not ended.
+ * - `unnamed`: a restore has ended, and no server has started since.
+ * - `used`: everything else, also a directory that cannot be read. Opening it reports the error.
+ */
+export async function directoryState(
+  directory: string,
+  disk: Disk = realDisk,
+): Promise<"none" | "incomplete" | "unnamed" | "used"> {
+  try {
+    const names = await disk.list(directory);
+    if (!names.includes(META_FILE)) return names.includes(UNFINISHED_META_FILE) ? "used" : "none";
+    if (await hasIncompleteRestore(disk, directory)) return "incomplete";
+    return names.includes(UNNAMED_FILE) ? "unnamed" : "used";
+  } catch (error) {
+    return (error as NodeJS.ErrnoException).code === "ENOENT" ? "none" : "used";
   }
 }
 
@@ -205,7 +247,12 @@ async function identify(
   const path = join(directory, META_FILE);
   const names = await disk.list(directory);
   if (names.includes(META_FILE)) {
-    const meta = decodeMeta(await readSmall(disk, path), path);
+    const bytes = await readSmall(disk, path);
+    if (isIncompleteRestore(bytes)) {
+      const text = `the restore into ${directory} has not ended: run it again, or empty the directory`;
+      throw new ProglogError("CONFIGURATION", text, { details: { directory } });
+    }
+    const meta = decodeMeta(bytes, path);
     refuseOther(directory, meta, options);
     return { meta, fresh: false };
   }
@@ -217,12 +264,64 @@ async function identify(
     }
   }
   if (names.includes(LOGS)) await refuseLogs(disk, directory);
+  return createIdentity(disk, directory, options);
+}
+
+async function createIdentity(
+  disk: Disk,
+  directory: string,
+  options: DataDirectoryOptions,
+): Promise<{ readonly meta: Meta; readonly fresh: boolean }> {
   const { clusterName = "proglog", nameIfNew = "local", random = systemRandom } = options;
   const clusterId = options.waitsIfNew === true ? "" : newClusterId(random);
   const meta = newMeta({ clusterName, clusterId, name: options.name ?? nameIfNew }, random);
   const unfinished = join(directory, UNFINISHED_META_FILE);
   await writeDurably(disk, unfinished, encodeMeta(meta), "replace");
   return { meta, fresh: true };
+}
+
+/**
+ * Every version starts from a directory without `meta.json`, also if it has `meta.json.tmp` and a
+ * part of a log. So an invalid `meta.json` comes first, and `finishFirstStart` replaces it.
+ */
+async function beginRestore(
+  disk: Disk,
+  directory: string,
+  options: DataDirectoryOptions,
+): Promise<{ readonly meta: Meta; readonly fresh: boolean }> {
+  const names = (await disk.list(directory)).filter((name) => !IGNORED_FILE.test(name));
+  if (names.length === 0) {
+    const path = join(directory, META_FILE);
+    await writeDurably(disk, `${path}${NEXT}`, Buffer.from(INCOMPLETE_RESTORE), "replace");
+    await disk.rename(`${path}${NEXT}`, path);
+  } else if (!names.includes(META_FILE) || !(await hasIncompleteRestore(disk, directory))) {
+    const found = names.includes(META_FILE) ? "the log of a server" : JSON.stringify(names[0]);
+    const text = `${directory} is not empty, it has ${found}: a restore needs an empty directory`;
+    throw new ProglogError("CONFIGURATION", text, { details: { directory } });
+  }
+  await disk.syncDirectory(directory);
+  if (names.includes(LOGS)) await emptyLogs(disk, directory);
+  await writeDurably(disk, join(directory, UNNAMED_FILE), new Uint8Array(), "replace");
+  return createIdentity(disk, directory, options);
+}
+
+async function hasIncompleteRestore(disk: Disk, directory: string): Promise<boolean> {
+  return isIncompleteRestore(await readSmall(disk, join(directory, META_FILE)));
+}
+
+function isIncompleteRestore(meta: Uint8Array): boolean {
+  return Buffer.from(INCOMPLETE_RESTORE).equals(meta);
+}
+
+/** Deletes the files of all logs, and returns their directories. */
+async function emptyLogs(disk: Disk, dataDirectory: string): Promise<string[]> {
+  const logs = join(dataDirectory, LOGS);
+  const directories = (await disk.list(logs)).map((name) => join(logs, name));
+  for (const directory of directories) {
+    for (const name of await disk.list(directory)) await disk.unlink(join(directory, name));
+    await disk.syncDirectory(directory);
+  }
+  return directories;
 }
 
 /**
@@ -349,18 +448,24 @@ class HeldDirectory implements DataDirectory {
 
   async joinCluster(clusterId: string): Promise<void> {
     assert(this.#meta.clusterId === "" && !this.#fresh, "the directory belongs to no cluster yet");
-    await this.#setCluster(clusterId);
+    await this.#setMeta({ clusterId });
   }
 
   async leaveCluster(): Promise<string> {
     assert(this.#meta.clusterId !== "" && !this.#fresh, "the directory belongs to a cluster");
     const clusterId = newClusterId(systemRandom);
-    await this.#setCluster(clusterId);
+    await this.#setMeta({ clusterId });
     return clusterId;
   }
 
-  async #setCluster(clusterId: string): Promise<void> {
-    const meta = { ...this.#meta, clusterId };
+  async name({ name, clusterName }: Pick<Meta, "name" | "clusterName">): Promise<void> {
+    await this.#setMeta({ name, clusterName });
+    await unlinkIfThere(this.disk, join(this.path, UNNAMED_FILE));
+    await this.disk.syncDirectory(this.path);
+  }
+
+  async #setMeta(changed: Partial<Meta>): Promise<void> {
+    const meta = { ...this.#meta, ...changed };
     await this.replaceSmallFile(META_FILE, encodeMeta(meta));
     this.#meta = meta;
   }
@@ -381,18 +486,17 @@ class HeldDirectory implements DataDirectory {
     return join(this.path, LOGS, name);
   }
 
+  async emptyLogs(): Promise<void> {
+    assert(this.#fresh, "the log is not complete");
+    await emptyLogs(this.disk, this.path);
+  }
+
   async remove(): Promise<void> {
     // If the removal is interrupted, the rest must not look like a lost log.
     if (!this.#fresh) await this.#rename(META_FILE, UNFINISHED_META_FILE);
     this.#fresh = true;
     const logs = join(this.path, LOGS);
-    const directories = (await this.disk.list(logs)).map((name) => join(logs, name));
-    for (const directory of directories) {
-      for (const name of await this.disk.list(directory)) {
-        await this.disk.unlink(join(directory, name));
-      }
-      await this.disk.syncDirectory(directory);
-    }
+    const directories = await emptyLogs(this.disk, this.path);
     // Removed last, because a log without its identity is refused.
     await this.disk.unlink(join(this.path, UNFINISHED_META_FILE));
     if (this.#lock !== undefined) await unlinkIfThere(this.disk, join(this.path, SPARE_FILE));

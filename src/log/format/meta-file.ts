@@ -5,9 +5,9 @@ import type { Random } from "../../base/index.ts";
 export const FORMAT_VERSION = 1;
 
 /**
- * The content of `meta.json`, the identity of a data directory. It is created once. Only the
- * cluster id changes: when the replica joins its first cluster, or when a recovery starts a new
- * one.
+ * The content of `meta.json`, the identity of a data directory. It is created once. The cluster id
+ * changes when the replica joins its first cluster, or when a recovery starts a new one. The names
+ * change only at the first start after a restore.
  */
 export interface Meta {
   readonly formatVersion: number;
@@ -15,11 +15,14 @@ export interface Meta {
   readonly clusterName: string;
   /** 128 random bits as 32 hexadecimal digits; empty until the replica joins a cluster. */
   readonly clusterId: string;
-  /** The replica's name, which does not change. */
+  /** The replica's name. */
   readonly name: string;
   /** 53 random bits: the id in Raft, never reused. */
   readonly replicaId: number;
 }
+
+/** The content of `meta.json` until a restore is complete. No version can start from it. */
+export const INCOMPLETE_RESTORE: string = `{ "restore": "incomplete" }\n`;
 
 const CLUSTER_ID = /^([0-9a-f]{32})?$/;
 

@@ -1,0 +1,117 @@
+import assert from "node:assert/strict";
+import { renameSync, rmSync, writeFileSync } from "node:fs";
+import { test } from "node:test";
+import {
+  append,
+  ArchivedServers,
+  untilArchived,
+  valuesOf,
+} from "../../../test/support/archived-server.ts";
+import { hearing } from "../../../test/support/heard.ts";
+import { runCli } from "../../../test/support/server.ts";
+import type { ProglogError } from "../../base/index.ts";
+import { recoverDataLog } from "../recover.ts";
+import { restoreDataDirectory, takeOverArchive } from "./restore.ts";
+
+const RESTORES = { archiveRestore: true };
+const HOUR_MS = 3_600_000;
+
+test("a clean stop uploads the last records, and a server with an empty directory continues with them", async (t) => {
+  const servers = new ArchivedServers(t);
+  const settings = { ...RESTORES, archiveInterval: HOUR_MS };
+  for (const [at, nodeName] of ["a", "b", "c"].entries()) {
+    const agent = await servers.start(nodeName, { ...settings, nodeName });
+    assert.equal(agent.replica.leader?.name, nodeName);
+    assert.deepEqual(await valuesOf(agent), ["a", "b"].slice(0, at));
+    await untilArchived(agent);
+    await append(agent, nodeName);
+    await agent.close();
+  }
+});
+
+test("a server that loses its archive ends with archive-restore, and otherwise only stops archiving", async (t) => {
+  const servers = new ArchivedServers(t);
+  const heard = hearing();
+  const first = await servers.start("a", {}, { ...heard, onFailure: () => assert.fail() });
+  await untilArchived(first);
+  let onFailure: (error: ProglogError) => void = () => undefined;
+  const failure = new Promise<ProglogError>((resolve) => (onFailure = resolve));
+  const second = await servers.start("b", RESTORES, { onFailure });
+  await append(first, "late");
+  await heard.told("archive.lost");
+  await append(first, "later");
+  const { stdout } = await runCli(["cluster", "status", "--address", first.rpcAddress]);
+  assert.match(
+    stdout,
+    /^archive \S+ has index 1, \d+ ms behind, stopped: .* belongs to the cluster/m,
+  );
+
+  await untilArchived(second);
+  await servers.start("c", RESTORES);
+  await append(second, "lost");
+  assert.equal((await failure).code, "CONFIGURATION");
+  assert.match((await failure).message, /another server has taken over/);
+});
+
+test("an unusable store stops no append, but a start from it and a clean stop that needs it", async (t) => {
+  const servers = new ArchivedServers(t);
+  const heard = hearing();
+  const agent = await servers.start("a", RESTORES, heard);
+  await untilArchived(agent);
+  renameSync(servers.archive, servers.path("away"));
+  writeFileSync(servers.archive, "");
+  await append(agent, "one");
+  await heard.told("archive.failed");
+  await append(agent, "two");
+  await assert.rejects(agent.close(), /up to index 1 of 3; keep the data directory/);
+
+  await assert.rejects(servers.start("b", RESTORES), { code: "CONFIGURATION" });
+  await assert.rejects(servers.start("b"), /the restore into .* has not ended/);
+  rmSync(servers.archive);
+  renameSync(servers.path("away"), servers.archive);
+  await (await servers.start("a", RESTORES)).close();
+  assert.deepEqual(await valuesOf(await servers.start("b", RESTORES)), ["one", "two"]);
+});
+
+test("a restored directory has a new cluster id, and gets its names at its first start", async (t) => {
+  const servers = new ArchivedServers(t);
+  const original = await servers.start("a", { nodeName: "a" });
+  await append(original, "one", "two");
+  await untilArchived(original);
+  const options = { store: servers.store, dataDir: servers.path("b") };
+  const target = { kind: "index", index: 2 } as const;
+  await assert.rejects(restoreDataDirectory({ ...options, target, takeOver: true }), /at its end/);
+  const used = { ...options, dataDir: servers.path("a"), takeOver: true };
+  await assert.rejects(restoreDataDirectory(used), { code: "LOCKED" });
+
+  const { clusterId } = await restoreDataDirectory({ ...options, target });
+  assert.notEqual(clusterId, original.replica.servers().clusterId);
+  const restored = await servers.start("b", { archive: "", nodeName: "x", clusterName: "beside" });
+  assert.equal(restored.replica.leader?.name, "x");
+  assert.equal(restored.replica.servers().clusterId, clusterId);
+  assert.deepEqual(await valuesOf(restored), ["one"]);
+  await restored.close();
+  await assert.rejects(
+    servers.start("b", { nodeName: "y" }),
+    /belongs to "x" of the cluster "beside"/,
+  );
+  await append(original, "three");
+  await untilArchived(original);
+});
+
+test("a recovered server continues the archive after a take-over, unless its log is behind", async (t) => {
+  const servers = new ArchivedServers(t);
+  const { store } = servers;
+  const agent = await servers.start("a");
+  await untilArchived(agent);
+  await restoreDataDirectory({ store, dataDir: servers.path("behind") });
+  await append(agent, "one");
+  await agent.close();
+  const behind = takeOverArchive({ store, dataDir: servers.path("behind") });
+  await assert.rejects(behind, /does not continue the archive/);
+
+  const dataDir = servers.path("a");
+  const { clusterId } = await recoverDataLog(dataDir);
+  assert.deepEqual(await takeOverArchive({ store, dataDir }), { clusterId, archivedIndex: 2 });
+  await untilArchived(await servers.start("a"));
+});

@@ -1,0 +1,146 @@
+import { archiveEntrySource, ArchiveWriter, logSource, openStore } from "../../archive/index.ts";
+import type { ObjectStore, PackSource } from "../../archive/index.ts";
+import { assert, ProglogError, systemClock } from "../../base/index.ts";
+import type { ArchiveStatus, Observer } from "../../base/index.ts";
+import type { EntrySource } from "../../log/index.ts";
+import { ProducerTable } from "../../replica/index.ts";
+import type { Replica } from "../../replica/index.ts";
+import type { AgentConfig } from "../config/settings.ts";
+import type { DataLog } from "../data-log.ts";
+import * as limits from "../limits.ts";
+
+/** The store of the setting `archive`; undefined without it. Sends no request. Throws `CONFIGURATION`. */
+export function storeOf(
+  config: AgentConfig,
+  env: Readonly<Record<string, string | undefined>>,
+  observer: Observer,
+): ObjectStore | undefined {
+  if (config.archive === "") return undefined;
+  return openStore(config.archive, {
+    endpoint: config.archiveEndpoint || undefined,
+    region: config.archiveRegion || undefined,
+    credentials: config.archiveCredentials,
+    env,
+    onWarning: (reason) => observer.log("warn", "archive.store-warned", { reason }),
+  });
+}
+
+export interface ArchivingOptions {
+  readonly store: ObjectStore;
+  readonly data: DataLog;
+  readonly observer: Observer;
+  /** Called if this server must end. */
+  readonly onFailure: (error: ProglogError) => void;
+}
+
+/** The continuous archive of a server. Create it before the replica, whose retention must not delete what it lacks. */
+export class Archiving {
+  /** The last source of repair. */
+  readonly entries: EntrySource;
+  readonly #config: AgentConfig;
+  readonly #observer: Observer;
+  readonly #source: PackSource;
+  readonly #writer: ArchiveWriter;
+  readonly #closing = new AbortController();
+  #replica: Replica | undefined;
+
+  constructor(config: AgentConfig, { store, data, observer, onFailure }: ArchivingOptions) {
+    const clusterId = (): string => data.directory.meta.clusterId;
+    this.#config = config;
+    this.#observer = observer;
+    // Prometheus needs a first value to compute a rate.
+    for (const object of ["pack", "tail"]) {
+      observer.count("archive_uploads_total", 0, { object });
+      observer.count("archive_uploaded_bytes_total", 0, { object });
+    }
+    for (const task of ["claim", "tail", "packs", "maintenance", "head"])
+      observer.count("archive_failures_total", 0, { task });
+    this.entries = archiveEntrySource({ store, owner: clusterId, signal: this.#closing.signal });
+    this.#source = logSource(data.log, {
+      clusterId,
+      newState: () => new ProducerTable(),
+      barrier: (signal) => {
+        assert(this.#replica !== undefined, "only a leader reads its log for the archive");
+        return this.#replica.readBarrier(signal);
+      },
+    });
+    this.#writer = new ArchiveWriter({
+      store,
+      observer,
+      source: this.#source,
+      intervalMs: config.archiveInterval,
+      retentionMs: config.archiveRetention,
+      // The next start from an empty directory would lack all that this server acknowledges from now on.
+      onLost: config.archiveRestore ? (cause) => onFailure(replaced(store, cause)) : undefined,
+    });
+  }
+
+  get status(): ArchiveStatus {
+    return this.#writer.status;
+  }
+
+  /** Archives whenever the replica leads. */
+  follow(replica: Replica): void {
+    this.#replica = replica;
+    const update = (): void => this.#writer.setLeading(replica.isLeading);
+    replica.onChange(update);
+    update();
+  }
+
+  /** Updates the gauges. */
+  collect(): void {
+    const { lagMs, archivedIndex } = this.status;
+    this.#observer.gauge("archive_interval_seconds", this.#config.archiveInterval / 1_000);
+    this.#observer.gauge("archive_lag_seconds", lagMs === null ? undefined : lagMs / 1_000);
+    this.#observer.gauge("archive_index", lagMs === null ? undefined : archivedIndex);
+  }
+
+  /** The next leader would upload the same entries, but it may be stopping too. */
+  async flushBeforeHandOver(): Promise<void> {
+    const voters = this.#replica?.status.configuration.voters.length ?? 0;
+    if (voters > 1) await this.#flush(limits.archiveHandOverMsMax);
+  }
+
+  /**
+   * Uploads the last entries if this server leads, and closes. With `archive-restore` the directory may be discarded
+   * next, so this rejects if the archive lacks entries.
+   */
+  async finish(): Promise<void> {
+    const failure = await this.#flush(limits.archiveFlushMsMax);
+    const { location, archivedIndex, problem } = this.status;
+    await this.close();
+    if (failure === undefined) return;
+    const why = problem ?? `the upload took more than ${limits.archiveFlushMsMax} ms`;
+    const reason = `${location} has the entries up to index ${archivedIndex} of ${this.#source.commitIndex}; keep the data directory, which has all: ${why}`;
+    this.#observer.log("warn", "archive.left-behind", { reason });
+    if (this.#config.archiveRestore) throw new ProglogError("UNAVAILABLE", reason);
+  }
+
+  close(): Promise<void> {
+    this.#closing.abort();
+    return this.#writer.close();
+  }
+
+  async #flush(timeoutMs: number): Promise<ProglogError | undefined> {
+    const late = new AbortController();
+    const cancel = systemClock.after(timeoutMs, () => late.abort());
+    try {
+      await this.#writer.flush(late.signal);
+      return undefined;
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return error;
+    } finally {
+      cancel();
+    }
+  }
+}
+
+function replaced({ location }: ObjectStore, cause: ProglogError): ProglogError {
+  return new ProglogError(
+    "CONFIGURATION",
+    `another server has taken over the archive ${location}, so this one ends. Run only one with ` +
+      "--archive-restore. To continue here, stop the other one, and empty the data directory",
+    { cause, details: cause.details },
+  );
+}

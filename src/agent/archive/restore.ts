@@ -1,0 +1,213 @@
+/** Creates a data directory from a backup or an archive. */
+import {
+  configurationAtEnd,
+  logSource,
+  planRestore,
+  restoreLog,
+  takeOver,
+  takeOverForStart,
+} from "../../archive/index.ts";
+import type { ArchiveView, ObjectStore, Progress, RestoreTarget } from "../../archive/index.ts";
+import { keepAlive, membersOf, ProglogError, systemClock } from "../../base/index.ts";
+import type { Observer } from "../../base/index.ts";
+import type { Disk } from "../../log/index.ts";
+import { ProducerTable, recoverAlone } from "../../replica/index.ts";
+import { defaultNodeName } from "../config/settings.ts";
+import { openDataLog } from "../data-log.ts";
+import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
+import * as limits from "../limits.ts";
+
+const END = { kind: "end" } as const;
+
+export interface RestoreDirectoryOptions {
+  readonly store: ObjectStore;
+  /** Missing, empty, or with an incomplete restore. */
+  readonly dataDir: string;
+  /** Default: the end. */
+  readonly target?: RestoreTarget | undefined;
+  /** Makes the new cluster the owner of a continuous archive, so that it can continue it. Only for the end. */
+  readonly takeOver?: boolean | undefined;
+  readonly onProgress?: ((progress: Progress) => void) | undefined;
+  readonly observer?: Observer | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export interface RestoredDirectory {
+  /** The id of the new cluster. */
+  readonly clusterId: string;
+  /** The last restored entry, and when it was appended, in ms since 1970. */
+  readonly index: number;
+  readonly appendedAt: number;
+  /** The size of the log's segments. */
+  readonly sizeBytes: number;
+}
+
+/**
+ * Restores a directory whose server is the only voter of a new cluster. The first start chooses its names. After a
+ * failure, the directory is unchanged, or no server starts from it.
+ */
+export async function restoreDataDirectory(
+  options: RestoreDirectoryOptions,
+): Promise<RestoredDirectory> {
+  const { store, dataDir, target = END, onProgress, observer, signal } = options;
+  if (options.takeOver === true && target.kind !== "end") {
+    const text = `an archive can be taken over only at its end, because ${store.location} has the entries after an earlier target: restore without a take-over, and give the new cluster another location`;
+    throw new ProglogError("INVALID_ARGUMENT", text);
+  }
+  // First, so that a wrong location or time changes neither the directory nor the owner.
+  const checked = await planRestore({ store, target, signal });
+  if (target.kind === "end") warnIfUnfinished(checked.view, observer);
+  if (options.takeOver === true && checked.view.head.kind !== "continuous") {
+    const text = `${store.location} has backups, and only a continuous archive can be taken over: restore without a take-over`;
+    throw new ProglogError("INVALID_ARGUMENT", text);
+  }
+  return create(settingsOf(dataDir), { offline: true, observer }, async (data) => {
+    const { clusterId } = data.directory.meta;
+    let plan = checked;
+    if (options.takeOver === true) {
+      // The former owner may have added entries until this moment.
+      const view = await takeOver({ store, owner: clusterId, signal });
+      plan = await planRestore({ store, view, target, signal });
+    }
+    const { index, appendedAt } = await restoreLog({
+      store,
+      plan,
+      log: data.log,
+      onProgress,
+      signal,
+    });
+    await makeOnlyVoter(data, data.directory.meta.name);
+    return { clusterId, index, appendedAt, sizeBytes: data.log.sizeBytes };
+  });
+}
+
+export interface StartOptions {
+  readonly store: ObjectStore;
+  readonly observer: Observer;
+  readonly disk: Disk | undefined;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** For `archive-restore`: fills an empty directory from the archive. Creates a new log only if that has no entries. */
+export function restoreForStart(settings: DataLogSettings, options: StartOptions): Promise<void> {
+  const { store, observer, disk, signal } = options;
+  // The waits between retries do not keep the process alive.
+  const release = keepAlive();
+  return create(settings, { observer, disk }, async (data) => {
+    const view = await takeOverForStart({
+      store,
+      signal,
+      owner: data.directory.meta.clusterId,
+      onRetry: ({ code, message: reason }) => {
+        observer.log("warn", "archive.failed", { task: "restore", code, reason });
+      },
+      check: async (view) => {
+        const { voters = [] } = (await configurationAtEnd({ store, view, signal })) ?? {};
+        if (voters.length > 1) throw severalVoters(store, voters.length);
+        await planRestore({ store, view, target: END, signal });
+        warnIfUnfinished(view, observer);
+      },
+    });
+    if (view === undefined) return;
+    const plan = await planRestore({ store, view, target: END, signal });
+    observer.log("info", "archive.restoring", { index: plan.index, bytes: plan.totalBytes });
+    await restoreLog({ store, plan, log: data.log, signal });
+    await makeOnlyVoter(data, data.directory.meta.name);
+  }).finally(release);
+}
+
+function warnIfUnfinished({ head, nextIndex }: ArchiveView, observer: Observer | undefined): void {
+  if (head.goalIndex < nextIndex) return;
+  const reason = `the archive ends at index ${nextIndex - 1}, and its last leader began with ${head.goalIndex} entries: the rest was never uploaded`;
+  observer?.log("warn", "archive.unfinished", { reason });
+}
+
+function severalVoters({ location }: ObjectStore, count: number): ProglogError {
+  return new ProglogError(
+    "CONFIGURATION",
+    `${location} is the archive of a cluster with ${count} voters, which may still run, and --archive-restore is ` +
+      "for a single server: if the cluster is lost, use proglog restore --take-over",
+  );
+}
+
+/** Gives a restored directory the names that a new one would get. */
+export async function nameRestored(
+  settings: DataLogSettings,
+  options: Pick<DataLogOptions, "observer" | "disk">,
+): Promise<void> {
+  await using data = await openDataLog({ ...settings, nodeName: "", clusterName: "" }, options);
+  const { directory, log } = data;
+  const [only, ...others] = membersOf(log.hardState.configuration);
+  // An earlier version has run here without choosing, and other servers know these names.
+  if (others.length > 0) return directory.name(directory.meta);
+  const name = settings.nodeName || defaultNodeName();
+  if (only?.name !== name) await makeOnlyVoter(data, name);
+  await directory.name({ name, clusterName: settings.clusterName || directory.meta.clusterName });
+}
+
+export interface TakenOver {
+  readonly clusterId: string;
+  /** The last entry of the archive. The server uploads the later ones. */
+  readonly archivedIndex: number;
+}
+
+/**
+ * Gives a continuous archive to the cluster of a stopped server, as needed after `recoverDataLog`. Throws
+ * `CONFIGURATION` unless its log has the archive's last entry.
+ */
+export async function takeOverArchive(
+  options: Pick<RestoreDirectoryOptions, "store" | "dataDir" | "observer" | "signal">,
+): Promise<TakenOver> {
+  const { store, dataDir, observer, signal } = options;
+  const reading = { mustExist: true, readOnly: true, offline: true, observer };
+  await using data = await openDataLog(settingsOf(dataDir), reading);
+  const { log, directory } = data;
+  const { clusterId, replicaId } = directory.meta;
+  if (clusterId === "") {
+    throw new ProglogError(
+      "CONFIGURATION",
+      `the server of ${dataDir} has not joined a cluster yet`,
+    );
+  }
+  // All entries of an only voter are committed, whatever its last fence says.
+  const members = membersOf(log.hardState.configuration);
+  if (members.every((member) => member.replicaId === replicaId)) log.setCommitIndex(log.lastIndex);
+  const source = logSource(log, {
+    clusterId: () => clusterId,
+    barrier: () => Promise.resolve(),
+    newState: () => new ProducerTable(),
+  });
+  const { nextIndex } = await takeOver({ store, owner: clusterId, log: source, signal });
+  return { clusterId, archivedIndex: Math.max(0, nextIndex - 1) };
+}
+
+function settingsOf(dataDir: string): DataLogSettings {
+  const sizes = { segmentBytes: limits.segmentBytesMax, scrubBytesPerSecond: 0 };
+  return { dataDir, nodeName: "", clusterName: "", fsync: "always", ...sizes };
+}
+
+/** Lets `fill` write a new log. The directory gets its identity after that log is durable. */
+async function create<T>(
+  settings: DataLogSettings,
+  options: DataLogOptions,
+  fill: (data: DataLog) => Promise<T>,
+): Promise<T> {
+  const restoring = { ...settings, fsync: "always", scrubBytesPerSecond: 0 } as const;
+  await using data = await openDataLog(restoring, { ...options, restores: true });
+  let result: T;
+  try {
+    result = await fill(data);
+    await data.log.close();
+  } catch (error) {
+    // The part may have filled the disk. If it stays, the next restore deletes it.
+    await data.log.close().catch(() => undefined);
+    await data.directory.emptyLogs().catch(() => undefined);
+    throw error;
+  }
+  await data.directory.finishFirstStart();
+  return result;
+}
+
+async function makeOnlyVoter({ log, directory }: DataLog, name: string): Promise<void> {
+  await recoverAlone(log, { name, replicaId: directory.meta.replicaId }, systemClock.now());
+}
