@@ -47,7 +47,7 @@ const PURE = {
 
 const BROWSER = {
   // What a web page loads has nothing of Node's.
-  files: ["src/base/**/*.ts", "src/browser/**/*.ts"],
+  files: ["src/base/**/*.ts", "src/browser/**/*.ts", "src/console/**/*.{ts,tsx}"],
   ignores: ["**/*.test.ts"],
   rules: {
     "no-restricted-imports": ["error", { patterns: ["node:*"], paths: builtinModules }],
@@ -81,6 +81,21 @@ const HOT_AND_PURE = {
   files: ["src/raft/**/*.ts"],
   ignores: JEST.ignores,
   rules: { "no-restricted-syntax": [...PURE.rules["no-restricted-syntax"], LEADING_SPREAD] },
+};
+
+const CONSOLE = {
+  // Text of users stays text.
+  files: ["src/console/**/*.{ts,tsx}"],
+  rules: {
+    "no-restricted-syntax": [
+      "error",
+      {
+        selector:
+          ":matches(Identifier, JSXIdentifier)[name=/^(dangerouslySetInnerHTML|innerHTML|outerHTML|insertAdjacentHTML)$/]",
+        message: "The console never turns a string into markup: render elements.",
+      },
+    ],
+  },
 };
 
 export default tseslint.config(
@@ -147,4 +162,5 @@ export default tseslint.config(
   PURE,
   HOT_AND_PURE,
   BROWSER,
+  CONSOLE,
 );

@@ -7,6 +7,7 @@
  *     bundle/<folder>/index.js   an entry point for `require`
  *     <entry>/index.js           an entry point for `import`, with the same classes
  *     browser/, base/            the client for web pages
+ *     console/                   the console
  *     cli/main.js                the command line
  *
  * docs/architecture.md gives the reasons.
@@ -15,6 +16,7 @@ import * as fs from "node:fs";
 import { createRequire } from "node:module";
 import * as path from "node:path";
 import { build } from "esbuild";
+import { buildConsole } from "./console.mjs";
 import { bundledPackages, licences, sbom } from "./contents.mjs";
 import { ENTRIES, root, write } from "./layout.mjs";
 
@@ -64,7 +66,7 @@ const MODULES = new Map([
   ...fs
     .readdirSync(source)
     .map((folder) => [path.join(source, folder, "index.ts"), folder])
-    .filter(([file, folder]) => folder !== "browser" && fs.existsSync(file)),
+    .filter(([file, folder]) => !["browser", "console"].includes(folder) && fs.existsSync(file)),
   [path.join(source, "cli", "program.ts"), "cli"],
   [SCHEMAS, "schemas"],
 ]);
@@ -277,6 +279,7 @@ const results = await Promise.all([
     entryPoints: ["src/browser/index.ts"],
     outfile: path.join(out, "browser", "index.js"),
   }),
+  buildConsole(dist),
   // esbuild has printed its errors.
 ]).catch((error) => (error.errors === undefined ? Promise.reject(error) : process.exit(1)));
 

@@ -143,7 +143,7 @@ function buildWanted() {
   const source = path.join(root, "src");
   const names = fs
     .readdirSync(source, { recursive: true })
-    .filter((name) => name.endsWith(".ts") && !/\.(test|system)\.ts$/.test(name))
+    .filter((name) => /\.(tsx?|css|html|svg)$/.test(name) && !/\.(test|system)\.ts$/.test(name))
     .sort();
   const parts = names.flatMap((name) => [name, fs.readFileSync(path.join(source, name))]);
   for (const name of ["package.json", "package-lock.json", "tsconfig.json"]) {

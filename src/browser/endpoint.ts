@@ -30,7 +30,7 @@ export interface OwnEnd {
 }
 
 /** The log changes all the time, so responses must not be cached. */
-const NOT_CACHED = { cache: "no-store" };
+const NOT_CACHED = { cache: "no-store" } as const;
 /** The server has used partition 0 of so many, because the request has named none. */
 const PARTITIONS_HEADER = "proglog-partitions";
 

@@ -47,6 +47,7 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "kafka",
   ],
   browser: ["base"],
+  console: ["base", "browser"],
   testing: ["base", "agent", "client"],
   cli: ["base", "compression", "api", "auth", "agent", "client", "log", "embedded", "archive"],
 };
@@ -84,7 +85,7 @@ export const SIM_ENTERS: ReadonlySet<string> = new Set([
 ]);
 
 /** Folders that web pages load. */
-const FOR_BROWSERS: ReadonlySet<string> = new Set(["base", "browser"]);
+const FOR_BROWSERS: ReadonlySet<string> = new Set(["base", "browser", "console"]);
 
 /** The layer of a file: `log` for `src/log/log.ts`, `sim` for `sim/run.ts`. */
 export function layerOf(path: string): string {

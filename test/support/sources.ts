@@ -28,7 +28,7 @@ export function readSources(folder: string, base: string = root): Source[] {
   if (!existsSync(join(base, folder))) return [];
   return readdirSync(join(base, folder), { recursive: true, encoding: "utf8" })
     .map((name) => join(folder, name).split(sep).join("/"))
-    .filter((path) => path.endsWith(".ts") && !path.includes("/gen/"))
+    .filter((path) => /\.tsx?$/.test(path) && !path.includes("/gen/"))
     .sort()
     .map((path) => {
       const text = readFileSync(join(base, path), "utf8");

@@ -1,0 +1,164 @@
+/** The frame around all pages, and the page of each address. */
+import "./app.css";
+import type { ComponentChildren, VNode } from "preact";
+import { useErrorBoundary, useLayoutEffect, useRef } from "preact/hooks";
+import { printable } from "../base/index.ts";
+import { GroupPage } from "./groups/group-page.tsx";
+import { GroupsPage } from "./groups/groups-page.tsx";
+import { Button, Empty, Icon, PageHeader, Toasts } from "./kit/index.ts";
+import { OverviewPage } from "./overview/overview-page.tsx";
+import { hrefOf, type Route, useRoute } from "./state/router.ts";
+import { isReachable } from "./state/server.ts";
+import { SessionContext, useNewSession, useSession } from "./state/session.ts";
+import { useStore } from "./state/store.ts";
+import { isTopicPath, TopicPage } from "./topics/topic-page.tsx";
+import { TopicsPage } from "./topics/topics-page.tsx";
+
+const SECTIONS = [
+  { name: "overview", title: "Overview", path: "" },
+  { name: "topics", title: "Topics", path: "/topics" },
+  { name: "groups", title: "Groups", path: "/groups" },
+] as const;
+
+interface Place {
+  readonly section?: (typeof SECTIONS)[number]["name"];
+  /** A page with another key starts afresh. */
+  readonly key: string;
+  readonly page: VNode;
+}
+
+function placeOf({ path, query }: Route): Place {
+  if (path === "") return { section: "overview", key: path, page: <OverviewPage /> };
+  if (path === "/topics") return { section: "topics", key: path, page: <TopicsPage /> };
+  if (path === "/groups") return { section: "groups", key: path, page: <GroupsPage /> };
+  if (isTopicPath(path)) {
+    const name = query.get("topic") ?? "";
+    return { section: "topics", key: `topic ${name}`, page: <TopicPage name={name} /> };
+  }
+  if (path === "/group") {
+    const name = query.get("group") ?? "";
+    return { section: "groups", key: `group ${name}`, page: <GroupPage name={name} /> };
+  }
+  return { key: path, page: <NotFound /> };
+}
+
+export function App(): VNode {
+  const session = useNewSession();
+  const { section, key, page } = placeOf(useRoute());
+  const isUp = useStore(isReachable);
+  const main = useRef<HTMLElement>(null);
+  const shownKey = useRef(key);
+  // As after loading a document, the keyboard and screen readers continue at the top of the new page.
+  useLayoutEffect(() => {
+    if (shownKey.current === key) return;
+    shownKey.current = key;
+    main.current?.focus({ preventScroll: true });
+    scrollTo(0, 0);
+  }, [key]);
+  return (
+    <SessionContext.Provider value={session}>
+      <Sidebar section={section} isUp={isUp} />
+      <main id="main" ref={main} tabIndex={-1} class={isUp ? "page" : "page stale"}>
+        <Guarded key={key}>{page}</Guarded>
+      </main>
+      <div class="outage" role="alert">
+        {!isUp && (
+          <p>
+            <Icon name="warning" />
+            <span>
+              <strong>The server does not answer.</strong> This page continues when it is back.
+            </span>
+          </p>
+        )}
+      </div>
+      <Toasts />
+    </SessionContext.Provider>
+  );
+}
+
+function Sidebar(props: { readonly section: Place["section"]; readonly isUp: boolean }): VNode {
+  const { permissions, monitored } = useSession();
+  const status = monitored.data?.status;
+  const subject = permissions.data?.subject ?? "";
+  const warnings = status?.warnings ?? [];
+  const tone = warnings.some(({ severity }) => severity === "critical") ? "danger" : "warning";
+  return (
+    <header class="sidebar">
+      <a class="skip-link" href="#main">
+        Skip to the content
+      </a>
+      <a class="brand" href={hrefOf("")}>
+        <svg viewBox="0 0 24 24" aria-hidden="true">
+          <rect width="24" height="24" rx="6" />
+          <path d="M7 7.5h10M7 12h10M7 16.5h4.5M16 16.5h.01" />
+        </svg>
+        proglog
+      </a>
+      <nav aria-label="Sections">
+        {SECTIONS.map(({ name, title, path }) => (
+          <a
+            key={name}
+            href={hrefOf(path)}
+            aria-current={name === props.section ? "page" : undefined}
+          >
+            <Icon name={name} />
+            {title}
+            {name === "overview" && warnings.length > 0 && (
+              <span class={`badge ${tone}`}>
+                {warnings.length}
+                <span class="unseen"> to check</span>
+              </span>
+            )}
+          </a>
+        ))}
+      </nav>
+      <div class="identity">
+        {subject !== "" && (
+          <p class="row not-on-phone" title="The name in the certificate of this browser">
+            <Icon name="user" />
+            <span class="truncated">{printable(subject)}</span>
+          </p>
+        )}
+        <p class={`row with-dot ${props.isUp ? "good" : "danger"}`} title="The server of this page">
+          <span class="truncated">{status ? printable(status.server) : location.host}</span>
+        </p>
+        {status && <p class="version faint not-on-phone">Version {status.version}</p>}
+      </div>
+    </header>
+  );
+}
+
+function NotFound(): VNode {
+  return (
+    <>
+      <PageHeader title="Not found" />
+      <div class="card">
+        <Empty icon="search" title="The console has no page at this address">
+          <a class="button" href={hrefOf("")}>
+            Go to the overview
+          </a>
+        </Empty>
+      </div>
+    </>
+  );
+}
+
+/** A bug in one page leaves the others usable. */
+function Guarded({ children }: { readonly children: ComponentChildren }): ComponentChildren {
+  const [error] = useErrorBoundary((caught) => reportError(caught)) as [unknown, unknown];
+  if (error === undefined) return children;
+  return (
+    <>
+      <PageHeader title="Error" />
+      <div class="card">
+        <Empty
+          icon="error"
+          title="This page has failed"
+          text={error instanceof Error && error.message}
+        >
+          <Button onClick={() => location.reload()}>Load it again</Button>
+        </Empty>
+      </div>
+    </>
+  );
+}

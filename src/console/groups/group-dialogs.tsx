@@ -1,0 +1,156 @@
+/** Resets and deletes a group. */
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { printable } from "../../base/index.ts";
+import type { GroupDetails, GroupPosition } from "../../browser/index.ts";
+import {
+  ConfirmDialog,
+  Field,
+  FormDialog,
+  Notice,
+  plural,
+  Segmented,
+  toast,
+} from "../kit/index.ts";
+import { hrefOf, navigate } from "../state/router.ts";
+import { log } from "../state/server.ts";
+import { memberCount } from "./group-tables.tsx";
+
+interface GroupDialogProps {
+  readonly group: GroupDetails;
+  readonly onClose: () => void;
+}
+
+const TARGETS = { start: "Start", end: "End", offset: "Offset", time: "Time" } as const;
+
+const EFFECTS = {
+  start: "The group processes all records again.",
+  end: "The group skips all records that it has not processed.",
+  offset: "The group continues with the record at this offset.",
+  time: "The group continues with the first record since then, in the time zone of this browser.",
+} as const;
+
+export function ResetDialog(
+  props: GroupDialogProps & { readonly topics: readonly string[] },
+): VNode {
+  const { group, topics, onClose } = props;
+  const [topic, setTopic] = useState(topics[0] ?? "");
+  const [partition, setPartition] = useState("");
+  const [target, setTarget] = useState<keyof typeof TARGETS>("start");
+  const [offset, setOffset] = useState("");
+  const [time, setTime] = useState("");
+  const positions: Record<typeof target, GroupPosition> = {
+    start: "start",
+    end: "end",
+    offset: Number(offset),
+    time: new Date(time),
+  };
+  const reset = async (signal: AbortSignal): Promise<void> => {
+    const { partitions } = await log.resetGroup(group.name, {
+      topic,
+      partition: partition === "" ? undefined : Number(partition),
+      to: positions[target],
+      signal,
+    });
+    toast(`The group was reset in ${plural(partitions.length, "partition")} of ${topic}.`);
+  };
+  const chooseTopic = (name: string): void => {
+    setTopic(name);
+    setPartition("");
+  };
+  const members = memberCount(group);
+  return (
+    <FormDialog title="Reset offsets" action="Reset" onSubmit={reset} onClose={onClose}>
+      {members > 0 && (
+        <Notice tone="warning">
+          The group has {plural(members, group.kind === "kafka" ? "member" : "worker")}. A reset is
+          refused while one is running.
+        </Notice>
+      )}
+      <div class="field-pair">
+        <Field label="Topic">
+          {(control) => (
+            <select
+              {...control}
+              value={topic}
+              onChange={(event) => chooseTopic(event.currentTarget.value)}
+            >
+              {topics.map((each) => (
+                <option key={each}>{each}</option>
+              ))}
+            </select>
+          )}
+        </Field>
+        <Field label="Partition">
+          {(control) => (
+            <select
+              {...control}
+              value={partition}
+              onChange={(event) => setPartition(event.currentTarget.value)}
+            >
+              <option value="">All</option>
+              {group.partitions
+                .filter((each) => each.topic === topic)
+                .map((each) => (
+                  <option key={each.partition}>{each.partition}</option>
+                ))}
+            </select>
+          )}
+        </Field>
+      </div>
+      <Segmented label="New position" options={TARGETS} value={target} onChange={setTarget} />
+      {target === "offset" ? (
+        <Field key={target} label="Next offset" hint={EFFECTS.offset}>
+          {(control) => (
+            <input
+              {...control}
+              type="number"
+              required
+              min={0}
+              value={offset}
+              onInput={(event) => setOffset(event.currentTarget.value)}
+            />
+          )}
+        </Field>
+      ) : target === "time" ? (
+        <Field key={target} label="Date and time" hint={EFFECTS.time}>
+          {(control) => (
+            <input
+              {...control}
+              type="datetime-local"
+              required
+              step={1}
+              value={time}
+              onInput={(event) => setTime(event.currentTarget.value)}
+            />
+          )}
+        </Field>
+      ) : (
+        <p>{EFFECTS[target]}</p>
+      )}
+    </FormDialog>
+  );
+}
+
+export function DeleteGroupDialog({ group, onClose }: GroupDialogProps): VNode {
+  const { name, kind, topics } = group;
+  const remove = async (signal: AbortSignal): Promise<void> => {
+    if (kind === "kafka") await log.deleteGroup(name, { signal });
+    // Consumers have a group for each topic.
+    for (const { topic } of topics) await log.deleteGroup(name, { topic, signal });
+    toast(`The group ${printable(name)} was deleted.`);
+    navigate(hrefOf("/groups"));
+  };
+  return (
+    <ConfirmDialog
+      title="Delete this group?"
+      action="Delete group"
+      name={name}
+      onSubmit={remove}
+      onClose={onClose}
+    >
+      Its progress is deleted, so a client with this name starts as a new group. Records and dead
+      letters stay.
+    </ConfirmDialog>
+  );
+}

@@ -1,0 +1,213 @@
+import "./groups.css";
+import { Fragment, type VNode } from "preact";
+import { useState } from "preact/hooks";
+import { printable } from "../../base/index.ts";
+import type { GroupDetails, GroupTopic } from "../../browser/index.ts";
+import {
+  Badge,
+  Button,
+  Chart,
+  Empty,
+  formatCount,
+  formatShort,
+  Notice,
+  PageHeader,
+  plural,
+  Problem,
+  sentence,
+  Stat,
+} from "../kit/index.ts";
+import { usePoll } from "../state/poll.ts";
+import { hrefOf } from "../state/router.ts";
+import { type Point, withPoint } from "../state/series.ts";
+import { log } from "../state/server.ts";
+import { usePermissions } from "../state/session.ts";
+import { DeadLetters } from "./dead-letters.tsx";
+import { DeleteGroupDialog, ResetDialog } from "./group-dialogs.tsx";
+import { Members, memberCount, Offsets } from "./group-tables.tsx";
+import { GroupState, KIND_NAMES } from "./names.tsx";
+import { StuckKeys } from "./stuck-keys.tsx";
+
+const NO_POINTS: readonly Point[] = [];
+const PARENT = { title: "Groups", href: hrefOf("/groups") };
+
+interface Loaded {
+  readonly group: GroupDetails;
+  readonly lag: readonly Point[];
+}
+
+async function load(
+  name: string,
+  signal: AbortSignal,
+  before: Loaded | undefined,
+): Promise<Loaded> {
+  const group = await log.describeGroup(name, { signal });
+  return {
+    group,
+    lag: withPoint(before?.lag ?? [], { atMs: Date.now(), values: [group.lagRecords] }),
+  };
+}
+
+export function GroupPage({ name }: { readonly name: string }): VNode {
+  const { data, error } = usePoll<Loaded>(name, (signal, before) => load(name, signal, before));
+  const [dialog, open] = useState<"reset" | "delete">();
+  const group = data?.group;
+  const { topics: consumed = [], partitions = [] } = group ?? {};
+  const topics = [...new Set([...consumed, ...partitions].map(({ topic }) => topic))];
+  const may = usePermissions([...topics, ...consumed.map(({ deadTopic }) => deadTopic)]).data;
+  const title = printable(name) || "Group";
+  if (
+    error !== undefined &&
+    ["UNKNOWN_GROUP", "INVALID_ARGUMENT", "PERMISSION_DENIED"].includes(error.code)
+  ) {
+    const isDenied = error.code === "PERMISSION_DENIED";
+    return (
+      <>
+        <PageHeader title={title} parent={PARENT} />
+        <div class="card">
+          <Empty
+            icon={isDenied ? "lock" : "search"}
+            title={isDenied ? "You may not see this group" : "Group not found"}
+            text={sentence(error.message)}
+          >
+            <a class="button" href={PARENT.href}>
+              Show all groups
+            </a>
+          </Empty>
+        </div>
+      </>
+    );
+  }
+  const changeable = topics.filter((topic) => may?.get(topic)?.changeGroups);
+  const mayChangeAll = changeable.length > 0 && changeable.length === topics.length;
+  // Kafka's groups are changed as a whole, groups of consumers topic by topic.
+  const mayReset = group?.kind === "consumer" ? changeable.length > 0 : mayChangeAll;
+  const badges = group && (
+    <>
+      <GroupState state={group.state} isBadge />
+      <Badge>{KIND_NAMES[group.kind]}</Badge>
+    </>
+  );
+  const close = (): void => open(undefined);
+  return (
+    <>
+      <PageHeader title={title} parent={PARENT} badges={badges}>
+        {mayReset && (
+          <Button icon="rewind" onClick={() => open("reset")}>
+            Reset offsets
+          </Button>
+        )}
+        {mayChangeAll && (
+          <Button icon="trash" label="Delete group" onClick={() => open("delete")} />
+        )}
+      </PageHeader>
+      <Problem error={error} />
+      {group && <Notices group={group} />}
+      <Figures group={group} topics={topics.length} />
+      <Chart
+        title="Lag"
+        note="since this page was opened"
+        lines={["records"]}
+        format={formatShort}
+        points={data?.lag ?? NO_POINTS}
+        idleText="Measuring…"
+      />
+      {may &&
+        consumed.map((topic) => {
+          const props = {
+            group: name,
+            topic,
+            may,
+            suffix: consumed.length > 1 ? ` of ${topic.topic}` : "",
+          };
+          return (
+            <Fragment key={topic.topic}>
+              <StuckKeys {...props} />
+              <DeadLetters {...props} />
+            </Fragment>
+          );
+        })}
+      {group && (may !== undefined || consumed.length === 0) && (
+        <>
+          <Offsets group={group} />
+          <Members group={group} />
+        </>
+      )}
+      {group && dialog === "reset" && (
+        <ResetDialog group={group} topics={changeable} onClose={close} />
+      )}
+      {group && dialog === "delete" && <DeleteGroupDialog group={group} onClose={close} />}
+    </>
+  );
+}
+
+function total({ topics }: GroupDetails, of: (topic: GroupTopic) => number): number {
+  return topics.reduce((sum, topic) => sum + of(topic), 0);
+}
+
+function Figures({
+  group,
+  topics,
+}: {
+  readonly group: GroupDetails | undefined;
+  readonly topics: number;
+}): VNode {
+  if (group?.kind !== "consumer") {
+    return (
+      <dl class="stats">
+        <Stat label="Members">{group && formatCount(memberCount(group))}</Stat>
+        <Stat label="Topics">{group && formatCount(topics)}</Stat>
+        <Stat label="Partitions">{group && formatCount(group.partitions.length)}</Stat>
+        <Stat label="Without a member">
+          {group && formatCount(group.partitions.filter(({ member }) => member === null).length)}
+        </Stat>
+      </dl>
+    );
+  }
+  const stuck = total(group, ({ waitingLanes }) => waitingLanes);
+  const dead = total(group, ({ deadRecords }) => deadRecords);
+  return (
+    <dl class="stats">
+      <Stat label="Workers">{formatCount(memberCount(group))}</Stat>
+      <Stat label="Records in flight">
+        {formatCount(total(group, ({ leasedRecords }) => leasedRecords))}
+      </Stat>
+      <Stat label="Stuck keys" tone={stuck > 0 ? "warning" : undefined}>
+        {formatCount(stuck)}
+      </Stat>
+      <Stat label="Dead letters" tone={dead > 0 ? "danger" : undefined}>
+        {formatCount(dead)}
+      </Stat>
+    </dl>
+  );
+}
+
+function Notices({ group }: { readonly group: GroupDetails }): VNode {
+  const skipped = total(group, ({ skippedRecords }) => skippedRecords);
+  const [blocked, ...others] = group.partitions.filter(({ problem }) => problem !== null);
+  const more =
+    others.length > 0 ? `, nor those of ${plural(others.length, "other partition")}` : "";
+  return (
+    <>
+      {blocked && (
+        <Notice
+          tone="danger"
+          title={`Workers cannot get the records of partition ${blocked.partition} of ${blocked.topic}${more}.`}
+        >
+          {sentence(blocked.problem ?? "")}
+        </Notice>
+      )}
+      {skipped > 0 && (
+        <Notice tone="warning" title={`The group has missed ${plural(skipped, "record")}.`}>
+          Retention or an erasure came first. To prevent this, keep records longer, or add workers.
+        </Notice>
+      )}
+      {group.omitted > 0 && (
+        <Notice tone="accent">
+          The group is too large for one answer: the lists below lack {plural(group.omitted, "row")}
+          .
+        </Notice>
+      )}
+    </>
+  );
+}

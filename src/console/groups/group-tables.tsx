@@ -1,0 +1,138 @@
+/** The offsets and the members of a group. */
+import type { VNode } from "preact";
+import { printable } from "../../base/index.ts";
+import type { GroupDetails, GroupMember, GroupPartition } from "../../browser/index.ts";
+import { Card, type Column, formatCount, None, Table } from "../kit/index.ts";
+import { topicHref } from "../state/router.ts";
+
+type Of = { readonly group: GroupDetails };
+
+export function memberCount({ members, topics }: GroupDetails): number {
+  return topics.reduce((sum, { workers }) => sum + workers.length, members.length);
+}
+
+const countOrNone = (count: number | null): VNode | string =>
+  count === null ? <None /> : formatCount(count);
+
+function id(text: string | null): VNode {
+  return text ? (
+    <span class="mono" title={text}>
+      {printable(text)}
+    </span>
+  ) : (
+    <None />
+  );
+}
+
+const OFFSET_COLUMNS: readonly Column<GroupPartition>[] = [
+  {
+    title: "Topic",
+    cell: ({ topic }) => (
+      <a class="name" href={topicHref(topic)} title={topic}>
+        {printable(topic)}
+      </a>
+    ),
+  },
+  { title: "Partition", width: "xs", isNumber: true, cell: ({ partition }) => partition },
+  {
+    title: "Committed",
+    width: "m",
+    isNumber: true,
+    hiddenOn: "phone",
+    cell: ({ committed }) => countOrNone(committed),
+  },
+  {
+    title: "End",
+    width: "m",
+    isNumber: true,
+    hiddenOn: "phone",
+    cell: ({ end }) => formatCount(end),
+  },
+  { title: "Lag", width: "s", isNumber: true, cell: ({ lagRecords }) => countOrNone(lagRecords) },
+];
+
+const MEMBER: Column<GroupPartition> = {
+  title: "Member",
+  width: "xl",
+  hiddenOn: "tablet",
+  cell: ({ member }) => id(member),
+};
+
+export function Offsets({ group: { kind, partitions } }: Of): VNode {
+  const columns = kind === "kafka" ? [...OFFSET_COLUMNS, MEMBER] : OFFSET_COLUMNS;
+  return (
+    <Card
+      title="Offsets"
+      note={partitions.length === 0 ? "The group has committed none yet." : undefined}
+    >
+      {partitions.length > 0 && (
+        <Table
+          label="Offsets"
+          columns={columns}
+          rows={partitions}
+          keyOf={({ topic, partition }) => `${topic} ${partition}`}
+        />
+      )}
+    </Card>
+  );
+}
+
+export function Members({ group }: Of): VNode {
+  const title = group.kind === "kafka" ? "Members" : "Workers";
+  if (memberCount(group) === 0)
+    return <Card title={title} note="None is connected, so the group does not advance." />;
+  return (
+    <Card title={title}>
+      {group.kind === "kafka" ? <KafkaMembers group={group} /> : <Workers group={group} />}
+    </Card>
+  );
+}
+
+function KafkaMembers({ group: { members, partitions } }: Of): VNode {
+  const assigned = new Map<string | null, number>();
+  for (const { member } of partitions) assigned.set(member, (assigned.get(member) ?? 0) + 1);
+  const columns: Column<GroupMember>[] = [
+    {
+      title: "Client",
+      cell: ({ clientId }) => (
+        <span class="name" title={clientId}>
+          {printable(clientId)}
+        </span>
+      ),
+    },
+    { title: "Member", hiddenOn: "phone", cell: (member) => id(member.id) },
+    { title: "Instance", width: "m", hiddenOn: "tablet", cell: ({ instanceId }) => id(instanceId) },
+    { title: "Host", width: "m", cell: ({ clientHost }) => id(clientHost) },
+    {
+      title: "Partitions",
+      width: "s",
+      isNumber: true,
+      cell: (member) => formatCount(assigned.get(member.id) ?? 0),
+    },
+  ];
+  return <Table label="Members" columns={columns} rows={members} keyOf={(member) => member.id} />;
+}
+
+function Workers({ group: { topics } }: Of): VNode {
+  const rows = topics.flatMap(({ topic, order, workers }) =>
+    workers.map((worker) => ({ worker, topic, order })),
+  );
+  const columns: Column<(typeof rows)[number]>[] = [
+    { title: "Worker", cell: ({ worker }) => id(worker) },
+    { title: "Topic", width: "xl", cell: ({ topic }) => topic },
+    {
+      title: "Order",
+      width: "s",
+      hiddenOn: "phone",
+      cell: ({ order }) => <span class="muted">{order === "none" ? "None" : `By ${order}`}</span>,
+    },
+  ];
+  return (
+    <Table
+      label="Workers"
+      columns={columns}
+      rows={rows}
+      keyOf={({ worker, topic }) => `${topic} ${worker}`}
+    />
+  );
+}

@@ -1,0 +1,21 @@
+/**
+ * # console: the log in a browser
+ *
+ * The pages that a server shows under `/console`: an overview, topics with their records, and
+ * groups. `kit/` has the components, `state/` the address and the requests, and each other folder
+ * one subject.
+ *
+ * Invariants:
+ *
+ * - Pages use only the public HTTP API, through `proglog/browser`, and load nothing from elsewhere.
+ * - No string becomes markup, so text of users stays text.
+ * - Requests are short and pause while the page is hidden, so that many tabs can share the six
+ *   connections that a browser opens to a server.
+ * - An action that the access list does not permit is not offered.
+ */
+import "./kit/kit.css";
+import { h, render } from "preact";
+import { App } from "./app.tsx";
+
+document.body.replaceChildren();
+render(h(App, null), document.body);

@@ -1,0 +1,184 @@
+/** Buttons and the fields of forms. */
+import type { ComponentChildren, VNode } from "preact";
+import { useEffect, useId, useRef, useState } from "preact/hooks";
+import * as limits from "../limits.ts";
+import { Icon, type IconName } from "./icon.tsx";
+import { toast } from "./toast.tsx";
+
+export interface ButtonProps {
+  readonly kind?: "primary" | "danger" | "quiet" | undefined;
+  readonly icon?: IconName | undefined;
+  readonly small?: boolean | undefined;
+  readonly submit?: boolean | undefined;
+  readonly disabled?: boolean | undefined;
+  /** The accessible name. A button without text needs it. */
+  readonly label?: string | undefined;
+  readonly onClick?: (() => void) | undefined;
+  readonly children?: ComponentChildren;
+}
+
+export function Button(props: ButtonProps): VNode {
+  const { kind, icon, small, submit, disabled, label, onClick, children } = props;
+  const isBare = children === undefined;
+  return (
+    <button
+      type={submit ? "submit" : "button"}
+      class={classes("button", kind, small && "small", isBare && "square")}
+      disabled={disabled}
+      aria-label={label}
+      title={isBare ? label : undefined}
+      onClick={onClick}
+    >
+      {icon && <Icon name={icon} />}
+      {children}
+    </button>
+  );
+}
+
+export function classes(...names: readonly (string | false | undefined)[]): string {
+  return names.filter(Boolean).join(" ");
+}
+
+async function copy(text: string): Promise<void> {
+  if (isSecureContext) return navigator.clipboard.writeText(text);
+  // A page from a plain HTTP port of another machine has no `navigator.clipboard`.
+  const fill = (event: ClipboardEvent): void => {
+    event.clipboardData?.setData("text/plain", text);
+    event.preventDefault();
+  };
+  document.addEventListener("copy", fill);
+  // eslint-disable-next-line @typescript-eslint/no-deprecated -- see above
+  const isCopied = document.execCommand("copy");
+  document.removeEventListener("copy", fill);
+  if (!isCopied) throw new Error("the browser has refused to copy");
+}
+
+/** `text` can be a function, so that a large text is made only on a click. */
+export function CopyButton({
+  text,
+  icon = "copy",
+  ...rest
+}: Omit<ButtonProps, "onClick"> & { readonly text: string | (() => string) }): VNode {
+  const [isCopied, setCopied] = useState(false);
+  useEffect(() => {
+    if (!isCopied) return undefined;
+    const timer = setTimeout(() => setCopied(false), limits.copiedMs);
+    return () => clearTimeout(timer);
+  }, [isCopied]);
+  const onClick = (): void => {
+    copy(typeof text === "string" ? text : text()).then(
+      () => setCopied(true),
+      () => toast("The browser does not allow copying. Select the text instead.", "error"),
+    );
+  };
+  return (
+    <>
+      <Button kind="quiet" small {...rest} icon={isCopied ? "check" : icon} onClick={onClick} />
+      <span class="unseen" role="status">
+        {isCopied && "Copied"}
+      </span>
+    </>
+  );
+}
+
+export interface FieldProps {
+  readonly label: ComponentChildren;
+  readonly hint?: ComponentChildren;
+  /** Replaces the hint. */
+  readonly problem?: string | undefined;
+  /** Gets the attributes that connect a control with its label and hint. */
+  readonly children: (control: {
+    readonly id: string;
+    readonly "aria-describedby": string;
+    readonly "aria-invalid": boolean;
+  }) => ComponentChildren;
+}
+
+export function Field({ label, hint, problem, children }: FieldProps): VNode {
+  const id = useId();
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      {children({ id, "aria-describedby": `${id}-hint`, "aria-invalid": problem !== undefined })}
+      <p id={`${id}-hint`} class={classes("hint", problem !== undefined && "problem")}>
+        {problem ?? hint}
+      </p>
+    </div>
+  );
+}
+
+export interface SearchBoxProps {
+  readonly label: string;
+  readonly value: string;
+  /** Called after a pause in typing. */
+  readonly onChange: (value: string) => void;
+}
+
+/** The filter of a list. The key `/` moves the focus to it. */
+export function SearchBox({ label, value, onChange }: SearchBoxProps): VNode {
+  const [typed, setTyped] = useState(value);
+  const input = useRef<HTMLInputElement>(null);
+  useEffect(() => setTyped(value), [value]);
+  useEffect(() => {
+    if (typed === value) return undefined;
+    const timer = setTimeout(() => onChange(typed), limits.typingPauseMs);
+    return () => clearTimeout(timer);
+  }, [typed]);
+  useEffect(() => {
+    const focus = (event: KeyboardEvent): void => {
+      const isTyping = (event.target as Element).closest("input, textarea, select, dialog");
+      if (event.key !== "/" || isTyping !== null || event.ctrlKey || event.metaKey) return;
+      event.preventDefault();
+      input.current?.focus();
+    };
+    document.body.addEventListener("keydown", focus);
+    return () => document.body.removeEventListener("keydown", focus);
+  }, []);
+  return (
+    <div class="search-box">
+      <Icon name="search" />
+      <input
+        ref={input}
+        type="search"
+        aria-label={label}
+        aria-keyshortcuts="/"
+        placeholder={label}
+        autocomplete="off"
+        autocapitalize="off"
+        spellcheck={false}
+        value={typed}
+        onInput={(event) => setTyped(event.currentTarget.value)}
+      />
+      <kbd aria-hidden="true">/</kbd>
+    </div>
+  );
+}
+
+export interface SegmentedProps<T extends string> {
+  readonly label: string;
+  /** The text of each value. */
+  readonly options: Readonly<Record<T, string>>;
+  readonly value: T;
+  readonly onChange: (value: T) => void;
+}
+
+/** A choice among a few values. They are radio buttons, so the arrow keys work. */
+export function Segmented<T extends string>(props: SegmentedProps<T>): VNode {
+  const { label, options, value, onChange } = props;
+  const name = useId();
+  return (
+    <div class="segmented" role="radiogroup" aria-label={label}>
+      {(Object.keys(options) as T[]).map((each) => (
+        <label key={each}>
+          <input
+            type="radio"
+            name={name}
+            checked={each === value}
+            onChange={() => onChange(each)}
+          />
+          {options[each]}
+        </label>
+      ))}
+    </div>
+  );
+}

@@ -1,0 +1,77 @@
+import type { ComponentChildren, VNode } from "preact";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
+import { printable } from "../../base/index.ts";
+import { useAction } from "../state/poll.ts";
+import { Button, Field } from "./controls.tsx";
+import { Notice, sentence } from "./surfaces.tsx";
+
+export interface FormDialogProps {
+  readonly title: string;
+  /** The text of the button that submits. */
+  readonly action: string;
+  readonly isDangerous?: boolean;
+  readonly canSubmit?: boolean;
+  /** The dialog closes when this resolves, and shows the error if it rejects. */
+  readonly onSubmit: (signal: AbortSignal) => Promise<void>;
+  readonly onClose: () => void;
+  readonly children: ComponentChildren;
+}
+
+/** A modal form, open while it is rendered. The browser keeps the focus inside, and returns it. */
+export function FormDialog(props: FormDialogProps): VNode {
+  const { title, action, isDangerous = false, canSubmit = true, onSubmit, onClose } = props;
+  const dialog = useRef<HTMLDialogElement>(null);
+  const id = useId();
+  const { isBusy, error, run } = useAction();
+  useLayoutEffect(() => dialog.current?.showModal(), []);
+  const close = (): void => dialog.current?.close();
+  const submit = (event: Event): void => {
+    event.preventDefault();
+    if (canSubmit) run((signal) => onSubmit(signal).then(close));
+  };
+  return (
+    <dialog ref={dialog} aria-labelledby={id} onClose={onClose}>
+      <form onSubmit={submit} aria-busy={isBusy}>
+        <h2 id={id}>{title}</h2>
+        <div class="dialog-body">
+          {props.children}
+          {error && <Notice tone="danger">{sentence(error.message)}</Notice>}
+        </div>
+        <div class="dialog-footer">
+          <Button onClick={close}>Cancel</Button>
+          <Button submit kind={isDangerous ? "danger" : "primary"} disabled={!canSubmit}>
+            {action}
+          </Button>
+        </div>
+      </form>
+    </dialog>
+  );
+}
+
+/** A deletion that a person confirms by typing the name. The children say what is lost. */
+export function ConfirmDialog(props: FormDialogProps & { readonly name: string }): VNode {
+  const [typed, setTyped] = useState("");
+  const name = printable(props.name);
+  const label = (
+    <>
+      Type <code class="literal">{name}</code> to confirm
+    </>
+  );
+  return (
+    <FormDialog {...props} isDangerous canSubmit={typed === name}>
+      <p>{props.children}</p>
+      <Field label={label}>
+        {(control) => (
+          <input
+            {...control}
+            autocomplete="off"
+            autocapitalize="off"
+            spellcheck={false}
+            value={typed}
+            onInput={(event) => setTyped(event.currentTarget.value)}
+          />
+        )}
+      </Field>
+    </FormDialog>
+  );
+}

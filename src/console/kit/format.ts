@@ -1,0 +1,63 @@
+/** Numbers, sizes and times as the console shows them. */
+
+const WHOLE = new Intl.NumberFormat("en-US", { maximumFractionDigits: 0 });
+const SHORT = new Intl.NumberFormat("en-US", { notation: "compact", maximumSignificantDigits: 3 });
+const THREE_DIGITS = new Intl.NumberFormat("en-US", { maximumSignificantDigits: 3 });
+
+export const BYTE_UNITS = { B: 1, KiB: 2 ** 10, MiB: 2 ** 20, GiB: 2 ** 30, TiB: 2 ** 40 } as const;
+export const TIME_UNITS = { ms: 1, s: 1_000, min: 60_000, h: 3_600_000, d: 86_400_000 } as const;
+
+/** `1,204` */
+export function formatCount(count: number): string {
+  return WHOLE.format(count);
+}
+
+/** `12.3K` */
+export function formatShort(count: number): string {
+  return SHORT.format(count < 10 ? Math.round(count * 10) / 10 : Math.round(count));
+}
+
+/** `1 record`, `1,204 records` */
+export function plural(count: number, one: string, many = `${one}s`): string {
+  return `${formatCount(count)} ${count === 1 ? one : many}`;
+}
+
+function inLargestUnit(value: number, units: Readonly<Record<string, number>>): string {
+  const all = Object.entries(units);
+  const [unit, size] = all.findLast(([, each]) => value >= each) ?? (all[0] as [string, number]);
+  const number = value / size;
+  return `${(number >= 100 ? WHOLE : THREE_DIGITS).format(number)} ${unit}`;
+}
+
+/** `1.25 MiB` */
+export function formatBytes(bytes: number): string {
+  return inLargestUnit(Math.round(bytes), BYTE_UNITS);
+}
+
+/** `0.42 ms`, `1.5 s`, `7 d` */
+export function formatDuration(ms: number): string {
+  return inLargestUnit(Math.round(ms * 100) / 100, TIME_UNITS);
+}
+
+/** A time that keeps growing, in whole units: `12 s`, `3 min`. */
+export function formatAge(ms: number): string {
+  const unit = Object.values(TIME_UNITS).findLast((each) => ms >= each) ?? 1;
+  return ms < TIME_UNITS.s ? "< 1 s" : formatDuration(Math.floor(ms / unit) * unit);
+}
+
+const padded = (number: number, digits = 2): string => String(number).padStart(digits, "0");
+
+/** `14:05:09`, in the zone of the browser. */
+export function formatClock(timestampMs: number): string {
+  const at = new Date(timestampMs);
+  return `${padded(at.getHours())}:${padded(at.getMinutes())}:${padded(at.getSeconds())}`;
+}
+
+/** `2026-01-31 14:05:09`, in the zone of the browser. */
+export function formatTime(timestampMs: number): string {
+  const at = new Date(timestampMs);
+  // Producers choose the timestamps of records.
+  if (Number.isNaN(at.getTime())) return String(timestampMs);
+  const day = `${padded(at.getFullYear(), 4)}-${padded(at.getMonth() + 1)}-${padded(at.getDate())}`;
+  return `${day} ${formatClock(timestampMs)}`;
+}

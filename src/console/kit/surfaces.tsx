@@ -1,0 +1,181 @@
+/** The parts of a page: its header, cards, badges, and what stands in for missing data. */
+import type { ComponentChildren, VNode } from "preact";
+import { useEffect, useId, useState } from "preact/hooks";
+import { printableLines } from "../../base/index.ts";
+import type { ProglogError } from "../../browser/index.ts";
+import { isReachable } from "../state/server.ts";
+import { useStore } from "../state/store.ts";
+import { classes, CopyButton, Segmented } from "./controls.tsx";
+import { Icon, type IconName } from "./icon.tsx";
+
+export type Tone = "accent" | "good" | "warning" | "danger";
+
+interface Parent {
+  readonly children?: ComponentChildren;
+}
+
+export interface PageHeaderProps extends Parent {
+  readonly title: string;
+  readonly parent?: { readonly title: string; readonly href: string } | undefined;
+  readonly badges?: ComponentChildren;
+}
+
+/** Also names the tab. The children are the actions of the page. */
+export function PageHeader({ title, parent, badges, children }: PageHeaderProps): VNode {
+  useEffect(() => {
+    document.title = `${title} · proglog`;
+  }, [title]);
+  return (
+    <div class="page-header">
+      <div class="page-title">
+        {parent && (
+          <a class="crumb" href={parent.href}>
+            {parent.title}
+          </a>
+        )}
+        <h1>{title}</h1>
+        {badges}
+      </div>
+      <div class="actions">{children}</div>
+    </div>
+  );
+}
+
+export interface CardProps extends Parent {
+  readonly title: string;
+  readonly note?: ComponentChildren;
+  readonly actions?: ComponentChildren;
+}
+
+export function Card({ title, note, actions, children }: CardProps): VNode {
+  const id = useId();
+  return (
+    <section class="card" aria-labelledby={id}>
+      <div class="card-header">
+        <div>
+          <h2 id={id}>{title}</h2>
+          {note !== undefined && <p class="muted">{note}</p>}
+        </div>
+        <div class="actions">{actions}</div>
+      </div>
+      {children}
+    </section>
+  );
+}
+
+interface BadgeProps extends Parent {
+  readonly tone?: Tone | undefined;
+  readonly dot?: boolean;
+}
+
+export function Badge({ tone, dot, children }: BadgeProps): VNode {
+  return <span class={classes("badge", tone, dot && "with-dot")}>{children}</span>;
+}
+
+/** One figure in a `<dl class="stats">`. Without children, it is still loading. */
+export function Stat(
+  props: Parent & { readonly label: string; readonly tone?: Tone | undefined },
+): VNode {
+  return (
+    <div class="stat">
+      <dt>{props.label}</dt>
+      <dd class={props.tone}>{props.children ?? <Skeleton />}</dd>
+    </div>
+  );
+}
+
+export function Skeleton(): VNode {
+  return (
+    <span class="skeleton">
+      <span class="unseen">Loading</span>
+    </span>
+  );
+}
+
+const NOTICE_ICONS = {
+  accent: "info",
+  good: "success",
+  warning: "warning",
+  danger: "error",
+} as const;
+
+export function Notice(props: Parent & { readonly tone: Tone; readonly title?: string }): VNode {
+  const { tone, title, children } = props;
+  return (
+    <div class={`notice ${tone}`} role={tone === "danger" ? "alert" : "status"}>
+      <Icon name={NOTICE_ICONS[tone]} />
+      <div>
+        {title !== undefined && <strong>{title}</strong>}
+        {children !== undefined && <p>{children}</p>}
+      </div>
+    </div>
+  );
+}
+
+/** The server's messages begin in lower case and have no full stop. */
+export function sentence(message: string): string {
+  const text = printableLines(message);
+  return text.charAt(0).toUpperCase() + text.slice(1) + (/[.?!]$/.test(text) ? "" : ".");
+}
+
+/** The failure of a poll. Shows nothing while the server is down, which the shell says once. */
+export function Problem({ error }: { readonly error: ProglogError | undefined }): VNode | null {
+  const isUp = useStore(isReachable);
+  if (error === undefined || !isUp) return null;
+  return <Notice tone={error.retryable ? "warning" : "danger"}>{sentence(error.message)}</Notice>;
+}
+
+interface EmptyProps extends Parent {
+  readonly icon: IconName;
+  readonly title: string;
+  readonly text?: ComponentChildren;
+}
+
+/** The children say what to do next: a button, or `Snippets`. */
+export function Empty({ icon, title, text, children }: EmptyProps): VNode {
+  return (
+    <div class="empty">
+      <span class="empty-icon">
+        <Icon name={icon} />
+      </span>
+      <h2>{title}</h2>
+      {text !== undefined && <p>{text}</p>}
+      {children}
+    </div>
+  );
+}
+
+/** Code to copy, by the name of its language or tool. */
+export function Snippets({ of }: { readonly of: Readonly<Record<string, string>> }): VNode {
+  const names = Object.keys(of);
+  const [chosen, choose] = useState(names[0] ?? "");
+  const code = of[chosen] ?? "";
+  const options = Object.fromEntries(names.map((name) => [name, name]));
+  return (
+    <div class="snippets">
+      <div class="snippets-bar">
+        <Segmented label="Kind of example" options={options} value={chosen} onChange={choose} />
+        <CopyButton text={code}>Copy</CopyButton>
+      </div>
+      <pre>{code}</pre>
+    </div>
+  );
+}
+
+export interface Tab {
+  readonly title: string;
+  readonly href: string;
+  readonly isCurrent: boolean;
+}
+
+export function Tabs(props: { readonly label: string; readonly tabs: readonly Tab[] }): VNode {
+  return (
+    <nav class="tabs" aria-label={props.label}>
+      {props.tabs.map(({ title, href, isCurrent }) => (
+        <a key={title} href={href} aria-current={isCurrent ? "page" : undefined}>
+          {title}
+        </a>
+      ))}
+    </nav>
+  );
+}

@@ -1,0 +1,113 @@
+import type { ComponentChildren, VNode } from "preact";
+import { useState } from "preact/hooks";
+import * as limits from "../limits.ts";
+import { Button, classes } from "./controls.tsx";
+import { formatCount } from "./format.ts";
+import { Skeleton } from "./surfaces.tsx";
+
+export interface Column<Row> {
+  readonly title: string;
+  readonly cell: (row: Row) => ComponentChildren;
+  /** Widths are fixed, so that changing figures move nothing. Without one, a column shares the rest. */
+  readonly width?: "xs" | "s" | "m" | "l" | "xl";
+  readonly isNumber?: boolean;
+  /** The column is left out on a screen of this kind, and on smaller ones. */
+  readonly hiddenOn?: "phone" | "tablet";
+}
+
+export interface TableProps<Row> {
+  readonly label: string;
+  readonly columns: readonly Column<Row>[];
+  /** Undefined while they are loading. */
+  readonly rows: readonly Row[] | undefined;
+  readonly keyOf: (row: Row) => string | number;
+}
+
+const LOADING_ROWS = [0, 1, 2];
+
+/** A table that shows many rows page by page. */
+export function Table<Row>({ label, columns, rows, keyOf }: TableProps<Row>): VNode {
+  const { shown, pager } = usePages(rows ?? [], limits.pageRows);
+  const styles = columns.map(({ width, isNumber, hiddenOn }) =>
+    classes(width && `width-${width}`, isNumber && "number", hiddenOn && `not-on-${hiddenOn}`),
+  );
+  const line = (key: string | number, cell: (column: Column<Row>) => ComponentChildren): VNode => (
+    <tr key={key}>
+      {columns.map((column, at) => (
+        <td class={styles[at]}>{cell(column)}</td>
+      ))}
+    </tr>
+  );
+  return (
+    <>
+      <table class="table" aria-label={label} aria-busy={rows === undefined}>
+        <thead>
+          <tr>
+            {columns.map(({ title }, at) => (
+              <th scope="col" class={styles[at]}>
+                {title}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows === undefined
+            ? LOADING_ROWS.map((at) => line(`loading ${at}`, () => <Skeleton />))
+            : shown.map((row) => line(keyOf(row), ({ cell }) => cell(row)))}
+        </tbody>
+      </table>
+      {pager}
+    </>
+  );
+}
+
+/** One page of a list that is in memory, and the footer that turns the pages. */
+export function usePages<Row>(
+  rows: readonly Row[],
+  pageRows: number,
+): { readonly shown: readonly Row[]; readonly pager: VNode | false } {
+  const [wanted, setPage] = useState(0);
+  const count = rows.length;
+  const lastPage = Math.max(0, Math.ceil(count / pageRows) - 1);
+  const page = Math.min(wanted, lastPage);
+  const [from, to] = [page * pageRows, Math.min(count, (page + 1) * pageRows)];
+  const pager = lastPage > 0 && (
+    <Pager
+      onPrevious={page > 0 ? () => setPage(page - 1) : undefined}
+      onNext={page < lastPage ? () => setPage(page + 1) : undefined}
+    >
+      {formatCount(from + 1)}–{formatCount(to)} of {formatCount(count)}
+    </Pager>
+  );
+  return { shown: rows.slice(from, to), pager };
+}
+
+export interface PagerProps {
+  /** Undefined if there is no such page. */
+  readonly onPrevious: (() => void) | undefined;
+  readonly onNext: (() => void) | undefined;
+  readonly children: ComponentChildren;
+}
+
+export function Pager({ onPrevious, onNext, children }: PagerProps): VNode {
+  return (
+    <div class="card-footer">
+      <span class="muted">{children}</span>
+      <div class="actions">
+        <Button
+          small
+          icon="left"
+          label="Previous page"
+          disabled={!onPrevious}
+          onClick={onPrevious}
+        />
+        <Button small icon="right" label="Next page" disabled={!onNext} onClick={onNext} />
+      </div>
+    </div>
+  );
+}
+
+/** The cell of a value that does not exist. */
+export function None(): VNode {
+  return <span class="faint">–</span>;
+}

@@ -1,0 +1,39 @@
+/** The limits and intervals of the console. */
+
+/** The time between the end of a poll and the start of the next. */
+export const statusPollMs = 1_000;
+export const pagePollMs = 2_000;
+export const permissionsPollMs = 30_000;
+/** A failed poll is repeated after at most this time. */
+export const retryPollMs = 1_000;
+/** After a slow answer, a poll waits this many times its duration, so that it spares the server. */
+export const pollPauseFactor = 4;
+export const pollPauseMsMax = 10_000;
+/** A server that accepts a connection and then stops is down after this time. */
+export const pollTimeoutMs = 8_000;
+export const actionTimeoutMs = 30_000;
+
+/** The rows of one page of a list. */
+export const pageRows = 50;
+/** The time that a chart shows at first, and at most. */
+export const chartSpanMsMin = 60_000;
+export const chartSpanMsMax = 300_000;
+/** Rates are averages over this time, because producers append in bursts. */
+export const rateSpanMs = 7_000;
+/** A chart has a gap where two samples are further apart. */
+export const chartGapMs = 12_000;
+
+/** The pause in typing after which a filter applies. */
+export const typingPauseMs = 150;
+export const toastMs = 5_000;
+export const copiedMs = 1_500;
+
+/** Stuck records and dead letters are read whole, so a page of them is small. */
+export const recordRows = 10;
+export const previewBytes = 200;
+export const errorBytes = 2_000;
+/** The groups that a row of the list of topics names. */
+export const readersShown = 2;
+/** A follower is shown as absent after this silence, and as behind with so many missing entries. */
+export const silentMsMax = 2_000;
+export const behindEntriesMax = 1_000;

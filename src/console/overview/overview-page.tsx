@@ -1,0 +1,154 @@
+import "./overview.css";
+import type { VNode } from "preact";
+import { printable } from "../../base/index.ts";
+import type { ServerStatus } from "../../browser/index.ts";
+import {
+  Badge,
+  Card,
+  Chart,
+  Empty,
+  formatBytes,
+  formatCount,
+  formatDuration,
+  formatShort,
+  Notice,
+  PageHeader,
+  plural,
+  Problem,
+  sentence,
+  Snippets,
+  Stat,
+} from "../kit/index.ts";
+import { appendExamples } from "../state/examples.ts";
+import { hrefOf } from "../state/router.ts";
+import type { Point } from "../state/series.ts";
+import { isReachable } from "../state/server.ts";
+import { type Monitored, useSession } from "../state/session.ts";
+import { useStore } from "../state/store.ts";
+import { ListedServers, Servers } from "./servers.tsx";
+import { Archive, Disk } from "./storage.tsx";
+
+const NO_POINTS: readonly Point[] = [];
+const PERCENTILES = ["p99", "median"];
+
+export function OverviewPage(): VNode {
+  const { permissions, monitored } = useSession();
+  if (permissions.data?.monitor === false)
+    return <Unmonitored subject={permissions.data.subject} />;
+  const status = monitored.data?.status;
+  const isUnused = status?.topics === 1 && status.activity.appendedRecords === 0;
+  return (
+    <>
+      <PageHeader title="Overview" badges={status && <Health status={status} />}>
+        {status && (
+          <span class="faint not-on-phone" title={status.clusterId}>
+            Cluster {printable(status.clusterName)}
+          </span>
+        )}
+      </PageHeader>
+      <Problem error={permissions.error ?? monitored.error} />
+      {status?.warnings.map(({ code, severity, message, advice }, at) => (
+        <Notice
+          key={`${code} ${at}`}
+          tone={severity === "critical" ? "danger" : "warning"}
+          title={sentence(message)}
+        >
+          {sentence(advice)}
+        </Notice>
+      ))}
+      <dl class="stats">
+        <Stat label="Leader" tone={status?.leader === null ? "danger" : undefined}>
+          {status && printable(status.leader ?? "None")}
+        </Stat>
+        <Stat label="Topics">{status && formatCount(status.topics)}</Stat>
+        <Stat label="Partitions">{status && formatCount(status.partitions)}</Stat>
+        <Stat label="Size of the log">{status && formatBytes(status.disk.logBytes)}</Stat>
+      </dl>
+      {isUnused && permissions.data?.createTopics && (
+        <Card
+          title="Append a record"
+          note="Run this in a terminal. It creates the topic “orders”, and the charts begin to move."
+        >
+          <div class="card-body first-steps">
+            <Snippets of={appendExamples("orders", true)} />
+          </div>
+        </Card>
+      )}
+      <Charts monitored={monitored.data} />
+      <div class="cluster">
+        <Servers status={status} />
+        <div class="stack">
+          <Disk status={status} />
+          {status?.archive && <Archive archive={status.archive} />}
+        </div>
+      </div>
+    </>
+  );
+}
+
+function Health({ status: { warnings } }: { readonly status: ServerStatus }): VNode {
+  if (!useStore(isReachable)) return <Badge dot>Unknown</Badge>;
+  if (warnings.length === 0)
+    return (
+      <Badge tone="good" dot>
+        Healthy
+      </Badge>
+    );
+  const isCritical = warnings.some(({ severity }) => severity === "critical");
+  return (
+    <Badge tone={isCritical ? "danger" : "warning"} dot>
+      {plural(warnings.length, isCritical ? "problem" : "warning")}
+    </Badge>
+  );
+}
+
+function Charts({ monitored }: { readonly monitored: Monitored | undefined }): VNode {
+  const server = monitored && `on ${printable(monitored.status.server)}`;
+  const bytes = monitored?.appendedBytesPerSecond ?? null;
+  const rate = { lines: ["records/s"], format: formatShort, idleText: "Measuring…" };
+  const time = { lines: PERCENTILES, format: formatDuration, note: server };
+  return (
+    <div class="charts">
+      <Chart
+        {...rate}
+        title="Appends"
+        note={bytes === null ? undefined : `${formatBytes(bytes)}/s in the cluster`}
+        points={monitored?.appends ?? NO_POINTS}
+      />
+      <Chart {...rate} title="Reads" note={server} points={monitored?.reads ?? NO_POINTS} />
+      <Chart
+        {...time}
+        title="Append latency"
+        points={monitored?.appendLatency ?? NO_POINTS}
+        idleText="No recent appends through this server"
+      />
+      <Chart
+        {...time}
+        title="Fsync time"
+        points={monitored?.fsyncTime ?? NO_POINTS}
+        idleText="No recent fsync"
+      />
+    </div>
+  );
+}
+
+function Unmonitored({ subject }: { readonly subject: string }): VNode {
+  const text = (
+    <>
+      You can use your <a href={hrefOf("/topics")}>topics</a> and{" "}
+      <a href={hrefOf("/groups")}>groups</a> without it. To see more, ask an operator to add this
+      line to the access list.
+    </>
+  );
+  return (
+    <>
+      <PageHeader title="Overview" />
+      <ListedServers />
+      <div class="card">
+        <Empty icon="lock" title="Charts and warnings need the permission “monitor”" text={text}>
+          <Snippets of={{ Policy: `p, ${printable(subject)}, default, monitor` }} />
+        </Empty>
+      </div>
+    </>
+  );
+}

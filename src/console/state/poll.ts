@@ -1,0 +1,123 @@
+import { useCallback, useEffect, useRef, useState } from "preact/hooks";
+import { ProglogError } from "../../browser/index.ts";
+import * as limits from "../limits.ts";
+import { isReachable, isVisible } from "./server.ts";
+import { Store } from "./store.ts";
+
+export interface Polled<T> {
+  /** The last answer. It stays while later requests fail. */
+  readonly data: T | undefined;
+  /** The failure of the last request. */
+  readonly error: ProglogError | undefined;
+}
+
+/** `previous` is the last answer for the same key, from which a load can compute rates. */
+export type Load<T> = (signal: AbortSignal, previous: T | undefined) => Promise<T>;
+
+const changes = new Store(0);
+
+/** Repeats all polls now, after the page has changed something. */
+export function refresh(): void {
+  changes.set(changes.value + 1);
+}
+
+/** Calls `load` repeatedly, one call at a time, while the page is visible. Returns the function that ends it. */
+function poll<T>(load: Load<T>, everyMs: number, report: (polled: Polled<T>) => void): () => void {
+  let data: T | undefined;
+  let timer: number | undefined;
+  let running: AbortController | undefined;
+  const stop = (): void => {
+    clearTimeout(timer);
+    running?.abort();
+    running = undefined;
+  };
+  const run = async (): Promise<void> => {
+    stop();
+    if (!isVisible.value) return;
+    const own = (running = new AbortController());
+    const signal = AbortSignal.any([own.signal, AbortSignal.timeout(limits.pollTimeoutMs)]);
+    const beganMs = performance.now();
+    const polled = await load(signal, data).then(
+      (answer): Polled<T> => ({ data: answer, error: undefined }),
+      (caught: unknown): Polled<T> => ({ data, error: ProglogError.from(caught, "INTERNAL") }),
+    );
+    if (own.signal.aborted) return;
+    running = undefined;
+    data = polled.data;
+    report(polled);
+    const spareMs = (performance.now() - beganMs) * limits.pollPauseFactor;
+    const pauseMs =
+      polled.error?.retryable === true
+        ? Math.min(everyMs, limits.retryPollMs)
+        : Math.max(everyMs, Math.min(spareMs, limits.pollPauseMsMax));
+    timer = window.setTimeout(() => void run(), pauseMs);
+  };
+  const subscriptions = [
+    isVisible.subscribe(() => void run()),
+    changes.subscribe(() => void run()),
+    isReachable.subscribe(() => {
+      if (isReachable.value && running === undefined) void run();
+    }),
+  ];
+  void run();
+  return () => {
+    stop();
+    for (const end of subscriptions) end();
+  };
+}
+
+/**
+ * The latest answer of `load`. `key` names what is loaded: another key starts again without data,
+ * and undefined loads nothing.
+ */
+export function usePoll<T>(
+  key: string | undefined,
+  load: Load<T>,
+  everyMs: number = limits.pagePollMs,
+): Polled<T> {
+  const [state, setState] = useState<{ readonly key: string; readonly polled: Polled<T> }>();
+  const latest = useRef(load);
+  latest.current = load;
+  useEffect(() => {
+    if (key === undefined) return undefined;
+    const loadLatest: Load<T> = (signal, previous) => latest.current(signal, previous);
+    return poll(loadLatest, everyMs, (polled) => setState({ key, polled }));
+  }, [key, everyMs]);
+  const isCurrent = state !== undefined && state.key === key;
+  return isCurrent ? state.polled : { data: undefined, error: undefined };
+}
+
+export interface Action {
+  readonly isBusy: boolean;
+  readonly error: ProglogError | undefined;
+  /** Runs a change, unless one is running, and then refreshes the page. */
+  readonly run: (work: (signal: AbortSignal) => Promise<void>) => void;
+}
+
+export function useAction(): Action {
+  const [state, setState] = useState<Omit<Action, "run">>({ isBusy: false, error: undefined });
+  const isRunning = useRef(false);
+  const run = useCallback<Action["run"]>((work) => {
+    if (isRunning.current) return;
+    isRunning.current = true;
+    setState({ isBusy: true, error: undefined });
+    const end = (error: ProglogError | undefined): void => {
+      isRunning.current = false;
+      setState({ isBusy: false, error });
+      refresh();
+    };
+    Promise.resolve(AbortSignal.timeout(limits.actionTimeoutMs))
+      .then(work)
+      .then(
+        () => end(undefined),
+        (caught: unknown) => end(ProglogError.from(caught, "INTERNAL")),
+      );
+  }, []);
+  return { ...state, run };
+}
+
+/** The value, or while it is undefined the one before. It keeps a list in place while its next page loads. */
+export function useLatest<T>(value: T | undefined): T | undefined {
+  const latest = useRef<T | undefined>(undefined);
+  return (latest.current = value ?? latest.current);
+}

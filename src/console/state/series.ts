@@ -1,0 +1,65 @@
+/** Turns the totals that servers report into rates, quantiles and the points of charts. */
+import type { DurationCounts } from "../../browser/index.ts";
+import * as limits from "../limits.ts";
+
+export interface Point {
+  /** Milliseconds since 1970. */
+  readonly atMs: number;
+  /** One for each line of a chart; null where it has no value. */
+  readonly values: readonly (number | null)[];
+}
+
+/** Adds a point, and drops those that no chart shows. */
+export function withPoint(points: readonly Point[], point: Point): Point[] {
+  // The clock of the browser can be set back.
+  const kept = points.filter(
+    ({ atMs }) => atMs < point.atMs && atMs >= point.atMs - limits.chartSpanMsMax,
+  );
+  const last = kept.at(-1);
+  if (last !== undefined && point.atMs - last.atMs > limits.chartGapMs) {
+    kept.push({ atMs: last.atMs + 1, values: point.values.map(() => null) });
+  }
+  return [...kept, point];
+}
+
+export interface Sample<T> {
+  /** By a monotonic clock. */
+  readonly atMs: number;
+  readonly value: T;
+}
+
+/** Adds a sample, and keeps those that a rate needs: the recent ones, and always the one before. */
+export function withSample<T>(samples: readonly Sample<T>[], sample: Sample<T>): Sample<T>[] {
+  const isNeeded = ({ atMs }: Sample<T>, at: number): boolean =>
+    at === samples.length - 1 || atMs >= sample.atMs - limits.rateSpanMs;
+  return [...samples.filter(isNeeded), sample];
+}
+
+/** The growth of a total in a second; null until two samples have it. */
+export function rateOf<T>(
+  samples: readonly Sample<T>[],
+  totalOf: (value: T) => number | undefined,
+): number | null {
+  const known = samples.filter(({ value }) => totalOf(value) !== undefined);
+  const [first, last] = [known[0], known.at(-1)];
+  if (first === undefined || last === undefined || last.atMs <= first.atMs) return null;
+  const growth = (totalOf(last.value) ?? 0) - (totalOf(first.value) ?? 0);
+  return (Math.max(0, growth) * 1_000) / (last.atMs - first.atMs);
+}
+
+/**
+ * A quantile of the durations between two states of a histogram, interpolated within its bucket as
+ * Prometheus does; null if there were none.
+ */
+export function quantileMs(from: DurationCounts, to: DurationCounts, share: number): number | null {
+  const counts = to.counts.map((count, at) => count - (from.counts[at] ?? 0));
+  let rank = share * counts.reduce((sum, count) => sum + count, 0);
+  for (const [at, count] of counts.entries()) {
+    if (count > 0 && rank <= count) {
+      const lowerMs = to.boundsMs[at - 1] ?? 0;
+      return lowerMs + (((to.boundsMs[at] ?? lowerMs) - lowerMs) * rank) / count;
+    }
+    rank -= count;
+  }
+  return null;
+}

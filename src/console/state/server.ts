@@ -1,0 +1,30 @@
+/** The server that has sent the page. */
+import { connect, type HttpLog } from "../../browser/index.ts";
+import { Store } from "./store.ts";
+
+/** False from a request without an answer until the next answer. */
+export const isReachable: Store<boolean> = new Store(true);
+
+/** False while the tab is in the background. */
+export const isVisible: Store<boolean> = new Store(!document.hidden);
+document.addEventListener("visibilitychange", () => isVisible.set(!document.hidden));
+
+/** What a proxy answers for a server that is down. The server's own errors are JSON. */
+function isOfProxy({ status, headers }: Response): boolean {
+  return status >= 502 && status <= 504 && headers.get("content-type")?.includes("json") !== true;
+}
+
+async function watchedFetch(input: RequestInfo | URL, init?: RequestInit): Promise<Response> {
+  try {
+    const response = await fetch(input, init);
+    isReachable.set(!isOfProxy(response));
+    return response;
+  } catch (error) {
+    const isCancelled = error instanceof DOMException && error.name === "AbortError";
+    if (!isCancelled) isReachable.set(false);
+    throw error;
+  }
+}
+
+/** It makes one attempt for each call: polls repeat themselves, and actions show their error. */
+export const log: HttpLog = connect(location.origin, { fetch: watchedFetch, attemptsMax: 1 });

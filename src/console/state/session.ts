@@ -1,0 +1,85 @@
+/** What all pages know: the permissions of the client, and the status of the server. */
+import { type Context, createContext } from "preact";
+import { useContext } from "preact/hooks";
+import { isTopicName } from "../../base/index.ts";
+import type { ClientPermissions, ServerActivity, ServerStatus } from "../../browser/index.ts";
+import * as limits from "../limits.ts";
+import { type Polled, usePoll } from "./poll.ts";
+import { type Point, quantileMs, rateOf, type Sample, withPoint, withSample } from "./series.ts";
+import { log } from "./server.ts";
+
+/** The status, with its history since the page was opened. */
+export interface Monitored {
+  readonly status: ServerStatus;
+  readonly samples: readonly Sample<ServerActivity>[];
+  readonly appendedBytesPerSecond: number | null;
+  readonly appends: readonly Point[];
+  readonly reads: readonly Point[];
+  /** The 99th and the 50th percentile. */
+  readonly appendLatency: readonly Point[];
+  readonly fsyncTime: readonly Point[];
+}
+
+export interface Session {
+  readonly permissions: Polled<ClientPermissions>;
+  /** Stays empty without the permission `monitor`. */
+  readonly monitored: Polled<Monitored>;
+}
+
+const NOTHING = { data: undefined, error: undefined };
+
+export const SessionContext: Context<Session> = createContext<Session>({
+  permissions: NOTHING,
+  monitored: NOTHING,
+});
+
+export function useSession(): Session {
+  return useContext(SessionContext);
+}
+
+async function monitor(signal: AbortSignal, before: Monitored | undefined): Promise<Monitored> {
+  const status = await log.status({ signal });
+  const { activity, uptimeMs, server } = status;
+  // Totals begin again when the server restarts.
+  const isSameRun = before?.status.server === server && before.status.uptimeMs <= uptimeMs;
+  const samples = withSample(isSameRun ? before.samples : [], { atMs: uptimeMs, value: activity });
+  const first = samples[0]?.value ?? activity;
+  const add = (points: readonly Point[] | undefined, values: Point["values"]): Point[] =>
+    withPoint(points ?? [], { atMs: Date.now(), values });
+  const quantiles = (of: "appendLatency" | "fsyncTime"): Point["values"] =>
+    [0.99, 0.5].map((share) => quantileMs(first[of], activity[of], share));
+  return {
+    status,
+    samples,
+    appendedBytesPerSecond: rateOf(samples, (each) => each.appendedBytes),
+    appends: add(before?.appends, [rateOf(samples, (each) => each.appendedRecords)]),
+    reads: add(before?.reads, [rateOf(samples, (each) => each.readRecords)]),
+    appendLatency: add(before?.appendLatency, quantiles("appendLatency")),
+    fsyncTime: add(before?.fsyncTime, quantiles("fsyncTime")),
+  };
+}
+
+/** For the shell, so that the charts keep their history while another page is open. */
+export function useNewSession(): Session {
+  const permissions = usePoll(
+    "permissions",
+    (signal) => log.permissions({ signal }),
+    limits.permissionsPollMs,
+  );
+  const key = permissions.data?.monitor === true ? "status" : undefined;
+  return { permissions, monitored: usePoll(key, monitor, limits.statusPollMs) };
+}
+
+export type TopicPermissions = ClientPermissions["topics"][number];
+
+/** What the client may do with these topics, by their names. */
+export function usePermissions(
+  names: readonly string[],
+): Polled<ReadonlyMap<string, TopicPermissions>> {
+  const topics = names.filter(isTopicName);
+  const load = async (signal: AbortSignal): Promise<ReadonlyMap<string, TopicPermissions>> => {
+    const answer = await log.permissions({ topics, signal });
+    return new Map(answer.topics.map((each) => [each.topic, each]));
+  };
+  return usePoll(topics.length === 0 ? undefined : topics.join(), load, limits.permissionsPollMs);
+}

@@ -1,0 +1,239 @@
+/** Creates, changes and deletes a topic. */
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { DEFAULT_PARTITIONS, DEFAULT_TOPIC, isTopicName, limits } from "../../base/index.ts";
+import type { TopicInfo } from "../../browser/index.ts";
+import {
+  BYTE_UNITS,
+  ConfirmDialog,
+  Field,
+  FormDialog,
+  Notice,
+  TIME_UNITS,
+  toast,
+} from "../kit/index.ts";
+import { navigate, topicHref } from "../state/router.ts";
+import { log } from "../state/server.ts";
+import { type Amount, changedSettings, formOf, type TopicForm, type Units } from "./topic-form.ts";
+
+interface Closable {
+  readonly onClose: () => void;
+}
+
+const NAME_RULE = `Up to ${limits.topicNameCharsMax} letters, digits, “.”, “_” and “-”.`;
+const NEW_TOPIC = formOf(DEFAULT_PARTITIONS, {});
+
+export function CreateTopicDialog({ onClose }: Closable): VNode {
+  const [name, setName] = useState("");
+  const [form, setForm] = useState(NEW_TOPIC);
+  const create = async (signal: AbortSignal): Promise<void> => {
+    const settings = changedSettings(NEW_TOPIC, form);
+    await log.createTopic(name, { partitions: Number(form.partitions), settings, signal });
+    toast(`The topic ${name} was created.`);
+    navigate(topicHref(name));
+  };
+  const problem = name === "" || isTopicName(name) ? undefined : NAME_RULE;
+  return (
+    <FormDialog
+      title="Create a topic"
+      action="Create topic"
+      canSubmit={isTopicName(name)}
+      onSubmit={create}
+      onClose={onClose}
+    >
+      <Field label="Name" hint={NAME_RULE} problem={problem}>
+        {(control) => (
+          <input
+            {...control}
+            placeholder="orders"
+            autocomplete="off"
+            autocapitalize="off"
+            spellcheck={false}
+            value={name}
+            onInput={(event) => setName(event.currentTarget.value)}
+          />
+        )}
+      </Field>
+      <Partitions
+        min={1}
+        form={form}
+        onChange={setForm}
+        hint="Records of one key stay in one partition, in order. You can add partitions later."
+      />
+      <Retention form={form} onChange={setForm} />
+      <Others form={form} onChange={setForm} />
+    </FormDialog>
+  );
+}
+
+export function ChangeTopicDialog({
+  topic,
+  onClose,
+}: Closable & { readonly topic: TopicInfo }): VNode {
+  const { name } = topic;
+  const [before] = useState(() => formOf(topic.partitions.length, topic.settings));
+  const [form, setForm] = useState(before);
+  const change = async (signal: AbortSignal): Promise<void> => {
+    const partitions = form.partitions === before.partitions ? undefined : Number(form.partitions);
+    await log.changeTopic(name, { partitions, settings: changedSettings(before, form), signal });
+    toast(`The topic ${name} was changed.`);
+  };
+  const differs = (a: unknown, b: unknown): boolean => JSON.stringify(a) !== JSON.stringify(b);
+  const setsLimit = (["age", "size"] as const).some(
+    (limit) => form[limit].number !== "" && differs(form[limit], before[limit]),
+  );
+  return (
+    <FormDialog
+      title={`Change ${name}`}
+      action="Save"
+      canSubmit={differs(form, before)}
+      onSubmit={change}
+      onClose={onClose}
+    >
+      {name !== DEFAULT_TOPIC && (
+        <Partitions
+          min={Number(before.partitions)}
+          form={form}
+          onChange={setForm}
+          hint="The number can only grow. Adding partitions moves keys to other partitions."
+        />
+      )}
+      <Retention form={form} onChange={setForm} />
+      {name !== DEFAULT_TOPIC && <Others form={form} onChange={setForm} />}
+      {setsLimit && (
+        <Notice tone="warning">Records beyond a new limit are deleted within seconds.</Notice>
+      )}
+    </FormDialog>
+  );
+}
+
+export function DeleteTopicDialog(
+  props: Closable & { readonly name: string; readonly onDeleted: () => void },
+): VNode {
+  const { name, onClose, onDeleted } = props;
+  const remove = async (signal: AbortSignal): Promise<void> => {
+    await log.deleteTopic(name, { signal });
+    toast(`The topic ${name} was deleted.`);
+    onDeleted();
+  };
+  return (
+    <ConfirmDialog
+      title="Delete this topic?"
+      action="Delete topic"
+      name={name}
+      onSubmit={remove}
+      onClose={onClose}
+    >
+      All its records are deleted on all servers, and its readers stop. This cannot be undone.
+    </ConfirmDialog>
+  );
+}
+
+interface FormProps {
+  readonly form: TopicForm;
+  readonly onChange: (form: TopicForm) => void;
+}
+
+function Partitions({
+  form,
+  onChange,
+  min,
+  hint,
+}: FormProps & { readonly min: number; readonly hint: string }): VNode {
+  return (
+    <Field label="Partitions" hint={hint}>
+      {(control) => (
+        <input
+          {...control}
+          type="number"
+          required
+          min={min}
+          max={limits.topicPartitionsMax}
+          value={form.partitions}
+          onInput={(event) => onChange({ ...form, partitions: event.currentTarget.value })}
+        />
+      )}
+    </Field>
+  );
+}
+
+function Retention({ form, onChange }: FormProps): VNode {
+  return (
+    <div class="field-pair">
+      <Limit
+        label="Keep records for"
+        unitLabel="Unit of time"
+        units={TIME_UNITS}
+        amount={form.age}
+        onChange={(age) => onChange({ ...form, age })}
+      />
+      <Limit
+        label="Keep in each partition"
+        unitLabel="Unit of size"
+        units={BYTE_UNITS}
+        amount={form.size}
+        onChange={(size) => onChange({ ...form, size })}
+      />
+    </div>
+  );
+}
+
+interface LimitProps {
+  readonly label: string;
+  readonly unitLabel: string;
+  readonly units: Units;
+  readonly amount: Amount;
+  readonly onChange: (amount: Amount) => void;
+}
+
+function Limit({ label, unitLabel, units, amount, onChange }: LimitProps): VNode {
+  return (
+    <Field label={label}>
+      {(control) => (
+        <div class="row">
+          <input
+            {...control}
+            type="number"
+            min={0}
+            step="any"
+            placeholder="Unlimited"
+            value={amount.number}
+            onInput={(event) => onChange({ ...amount, number: event.currentTarget.value })}
+          />
+          <select
+            aria-label={unitLabel}
+            value={amount.unit}
+            onChange={(event) => onChange({ ...amount, unit: event.currentTarget.value })}
+          >
+            {Object.keys(units).map((unit) => (
+              <option key={unit}>{unit}</option>
+            ))}
+          </select>
+        </div>
+      )}
+    </Field>
+  );
+}
+
+function Others({ form, onChange }: FormProps): VNode {
+  const [isOpenAtFirst] = useState(form.others !== "");
+  return (
+    <details class="more-settings" open={isOpenAtFirst}>
+      <summary>More settings</summary>
+      <Field label="Settings with Kafka’s names" hint="One name=value in each line.">
+        {(control) => (
+          <textarea
+            {...control}
+            class="mono"
+            rows={3}
+            placeholder="max.message.bytes=65536"
+            spellcheck={false}
+            autocapitalize="off"
+            value={form.others}
+            onInput={(event) => onChange({ ...form, others: event.currentTarget.value })}
+          />
+        )}
+      </Field>
+    </details>
+  );
+}

@@ -1,0 +1,76 @@
+/** The fields of the form that creates or changes a topic, and the request that they mean. */
+import { ProglogError, type TopicSettings } from "../../base/index.ts";
+import { BYTE_UNITS, TIME_UNITS } from "../kit/format.ts";
+
+/** An empty `number` means no limit. */
+export interface Amount {
+  readonly number: string;
+  readonly unit: string;
+}
+
+export interface TopicForm {
+  readonly partitions: string;
+  readonly age: Amount;
+  readonly size: Amount;
+  /** The other settings, as lines `name=value`. */
+  readonly others: string;
+}
+
+export type Units = Readonly<Record<string, number>>;
+
+const [AGE, SIZE] = ["retention.ms", "retention.bytes"];
+
+/** In the largest unit that loses nothing. */
+function amountOf(setting: string | undefined, units: Units, usualUnit: string): Amount {
+  const value = Number(setting ?? -1);
+  const exact = Object.entries(units).findLast(([, size]) => value % size === 0);
+  if (value < 0 || !Number.isSafeInteger(value) || exact === undefined)
+    return { number: "", unit: usualUnit };
+  return { number: String(value / exact[1]), unit: exact[0] };
+}
+
+export function formOf(partitions: number, settings: TopicSettings): TopicForm {
+  // A setting that is not one line stays out of the form, and so stays as it is.
+  const lines = Object.entries(settings)
+    .filter(([name]) => name !== AGE && name !== SIZE && !name.includes("="))
+    .map(([name, value]) => `${name}=${value}`)
+    .filter((line) => !/[\r\n]/.test(line));
+  return {
+    partitions: String(partitions),
+    age: amountOf(settings[AGE], TIME_UNITS, "d"),
+    size: amountOf(settings[SIZE], BYTE_UNITS, "GiB"),
+    others: lines.join("\n"),
+  };
+}
+
+function settingsOf({ age, size, others }: TopicForm): Map<string, string> {
+  const settings = new Map<string, string>();
+  const limit = (name: string, { number, unit }: Amount, units: Units): void => {
+    if (number !== "") settings.set(name, String(Math.round(Number(number) * (units[unit] ?? 1))));
+  };
+  limit(AGE, age, TIME_UNITS);
+  limit(SIZE, size, BYTE_UNITS);
+  for (const line of others.split("\n").filter((each) => each.trim() !== "")) {
+    const at = line.indexOf("=");
+    if (at < 1) throw invalid(`"${line}" is not a setting: write one name=value in each line`);
+    const name = line.slice(0, at).trim();
+    if (settings.has(name)) throw invalid(`the setting ${name} is given twice: remove one`);
+    settings.set(name, line.slice(at + 1).trim());
+  }
+  return settings;
+}
+
+function invalid(message: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", message);
+}
+
+/**
+ * Only the settings that the person has changed, so that those of another operator stay. An empty
+ * value removes one. Throws `INVALID_ARGUMENT` for a line that is no setting.
+ */
+export function changedSettings(from: TopicForm, to: TopicForm): TopicSettings {
+  const [before, after] = [settingsOf(from), settingsOf(to)];
+  const names = [...new Set([...before.keys(), ...after.keys()])];
+  const changed = names.filter((name) => before.get(name) !== after.get(name));
+  return Object.fromEntries(changed.map((name) => [name, after.get(name) ?? ""]));
+}

@@ -1,0 +1,149 @@
+/** The header and the tabs of one topic. */
+import type { VNode } from "preact";
+import { checkTopicName, DEFAULT_TOPIC, printable, unknownTopic } from "../../base/index.ts";
+import type { TopicInfo } from "../../browser/index.ts";
+import {
+  Badge,
+  Empty,
+  formatBytes,
+  formatCount,
+  formatShort,
+  PageHeader,
+  Problem,
+  sentence,
+  Stat,
+  Tabs,
+} from "../kit/index.ts";
+import { Records } from "../records/index.tsx";
+import { usePoll } from "../state/poll.ts";
+import { hrefOf, useRoute } from "../state/router.ts";
+import { log } from "../state/server.ts";
+import { type TopicPermissions, usePermissions } from "../state/session.ts";
+import { Partitions, Readers, Settings } from "./topic-tabs.tsx";
+import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./totals.ts";
+
+const TABS = {
+  "/topic": "Records",
+  "/topic/groups": "Groups",
+  "/topic/partitions": "Partitions",
+  "/topic/settings": "Settings",
+};
+
+export function isTopicPath(path: string): boolean {
+  return Object.hasOwn(TABS, path);
+}
+
+interface Loaded {
+  readonly page: RatedPage;
+  readonly totals: RatedTopic;
+  readonly topic: TopicInfo;
+}
+
+async function load(
+  name: string,
+  signal: AbortSignal,
+  before: Loaded | undefined,
+): Promise<Loaded> {
+  checkTopicName(name);
+  const described = name === DEFAULT_TOPIC ? undefined : await log.describeTopic(name, { signal });
+  const page = await loadTotals({ prefix: name, limit: 1, signal }, before?.page);
+  const [totals] = page.topics;
+  if (totals?.name !== name) throw unknownTopic(name);
+  if (described !== undefined) return { page, totals, topic: described };
+  // The API does not describe `default`, which has one partition.
+  const { id, settings, sizeBytes, records, appendedRecords: next } = totals;
+  const partitions = [{ lowest: next - records, next, sizeBytes }];
+  return { page, totals, topic: { name, id, settings, partitions } };
+}
+
+export function TopicPage({ name }: { readonly name: string }): VNode {
+  const { path } = useRoute();
+  const { data, error } = usePoll<Loaded>(name, (signal, before) => load(name, signal, before));
+  const permissions = usePermissions([name]);
+  const header = (
+    <PageHeader
+      title={printable(name) || "Topic"}
+      parent={{ title: "Topics", href: hrefOf("/topics") }}
+      badges={data?.totals.isInternal && <Badge>Internal</Badge>}
+    />
+  );
+  if (
+    error !== undefined &&
+    ["UNKNOWN_LOG", "INVALID_ARGUMENT", "PERMISSION_DENIED"].includes(error.code)
+  ) {
+    const isDenied = error.code === "PERMISSION_DENIED";
+    return (
+      <>
+        {header}
+        <div class="card">
+          <Empty
+            icon={isDenied ? "lock" : "search"}
+            title={isDenied ? "You may not see this topic" : "Topic not found"}
+            text={sentence(error.message)}
+          >
+            <a class="button" href={hrefOf("/topics")}>
+              Show all topics
+            </a>
+          </Empty>
+        </div>
+      </>
+    );
+  }
+  const totals = data?.totals;
+  const rate = totals?.recordsPerSecond ?? null;
+  const may = permissions.data?.get(name);
+  const tabs = Object.entries(TABS).map(([each, title]) => ({
+    title,
+    href: hrefOf(each, { topic: name }),
+    isCurrent: each === path,
+  }));
+  return (
+    <>
+      {header}
+      <Problem error={error ?? permissions.error} />
+      <dl class="stats">
+        <Stat label="Records">{totals && formatCount(totals.records)}</Stat>
+        <Stat label="Size">{totals && formatBytes(totals.sizeBytes)}</Stat>
+        <Stat label="Rate">
+          {rate === null ? undefined : (
+            <>
+              {formatShort(rate)} <small>records/s</small>
+            </>
+          )}
+        </Stat>
+        <Stat label="Retention">{totals && (retentionText(totals.settings) ?? "Unlimited")}</Stat>
+      </dl>
+      <Tabs label="Parts of the topic" tabs={tabs} />
+      {data && may && (
+        <div class="stack" key={data.topic.id}>
+          <TabContent path={path} loaded={data} may={may} />
+        </div>
+      )}
+    </>
+  );
+}
+
+function TabContent(props: {
+  readonly path: string;
+  readonly loaded: Loaded;
+  readonly may: TopicPermissions;
+}): VNode {
+  const {
+    path,
+    loaded: { topic, totals },
+  } = props;
+  const may = totals.isInternal ? { ...props.may, produce: false, administer: false } : props.may;
+  if (path === "/topic/groups") return <Readers topic={topic.name} mayConsume={may.consume} />;
+  if (path === "/topic/partitions") return <Partitions topic={topic} />;
+  if (path === "/topic/settings") return <Settings topic={topic} mayChange={may.administer} />;
+  if (may.consume) return <Records topic={topic} may={may} />;
+  return (
+    <div class="card">
+      <Empty
+        icon="lock"
+        title="You may not read these records"
+        text="That needs the permission “consume” for this topic."
+      />
+    </div>
+  );
+}

@@ -1,0 +1,225 @@
+import "./topics.css";
+import type { VNode } from "preact";
+import { useState } from "preact/hooks";
+import { DEFAULT_TOPIC, printable } from "../../base/index.ts";
+import type { TopicReaders } from "../../browser/index.ts";
+import {
+  Badge,
+  Button,
+  type Column,
+  Empty,
+  formatBytes,
+  formatCount,
+  formatShort,
+  None,
+  PageHeader,
+  Pager,
+  plural,
+  Problem,
+  SearchBox,
+  Skeleton,
+  Snippets,
+  Table,
+} from "../kit/index.ts";
+import * as limits from "../limits.ts";
+import { appendExamples } from "../state/examples.ts";
+import { usePaging } from "../state/paging.ts";
+import { type Polled, useLatest, usePoll } from "../state/poll.ts";
+import { groupHref, hrefOf, topicHref } from "../state/router.ts";
+import { log } from "../state/server.ts";
+import { useSession } from "../state/session.ts";
+import { CreateTopicDialog } from "./topic-dialogs.tsx";
+import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./totals.ts";
+
+const COLUMNS: readonly Column<RatedTopic>[] = [
+  {
+    title: "Topic",
+    cell: ({ name, isInternal }) => (
+      <span class="row">
+        <a
+          class={isInternal ? "name truncated muted" : "name truncated"}
+          href={topicHref(name)}
+          title={name}
+        >
+          {name}
+        </a>
+        {isInternal && <Badge>Internal</Badge>}
+      </span>
+    ),
+  },
+  {
+    title: "Partitions",
+    width: "xs",
+    isNumber: true,
+    hiddenOn: "tablet",
+    cell: ({ partitions }) => formatCount(partitions),
+  },
+  {
+    title: "Records",
+    width: "s",
+    isNumber: true,
+    cell: ({ records }) => (records < 1e8 ? formatCount(records) : formatShort(records)),
+  },
+  {
+    title: "Size",
+    width: "xs",
+    isNumber: true,
+    hiddenOn: "phone",
+    cell: ({ sizeBytes }) => formatBytes(sizeBytes),
+  },
+  {
+    title: "Rate",
+    width: "xs",
+    isNumber: true,
+    cell: ({ recordsPerSecond: rate }) =>
+      rate ? (
+        <>
+          {formatShort(rate)}
+          <span class="faint">/s</span>
+        </>
+      ) : (
+        <None />
+      ),
+  },
+  {
+    title: "Retention",
+    width: "m",
+    hiddenOn: "tablet",
+    cell: ({ settings }) => retentionText(settings) ?? <span class="faint">Unlimited</span>,
+  },
+];
+
+export function TopicsPage(): VNode {
+  const { permissions, monitored } = useSession();
+  const { page, key, setPrefix, previous, next } = usePaging();
+  const [isCreating, setCreating] = useState(false);
+  const polled = usePoll<RatedPage>(key, (signal, before) =>
+    loadTotals({ ...page, signal }, before),
+  );
+  const data = useLatest(polled.data);
+  const names = data?.topics.map(({ name }) => name) ?? [];
+  // Only the leader knows the groups, so the list does not wait for them.
+  const readers = usePoll(names.join() || undefined, (signal) =>
+    log.topicReaders(names, { signal }),
+  );
+  const columns: Column<RatedTopic>[] = [
+    ...COLUMNS,
+    {
+      title: "Groups and their lag",
+      width: "xl",
+      hiddenOn: "phone",
+      cell: ({ name }) => <Readers topic={name} polled={readers} />,
+    },
+  ];
+  const rows = data?.topics.toSorted((a, b) => Number(a.isInternal) - Number(b.isInternal));
+  const mayCreate = permissions.data?.createTopics === true;
+  const isWhole = page.prefix === "" && previous === undefined && polled.data?.more === false;
+  const isUnused =
+    isWhole &&
+    rows?.every((each) => each.isInternal || (each.name === DEFAULT_TOPIC && each.records === 0));
+  const count = monitored.data?.status.topics;
+  return (
+    <>
+      <PageHeader
+        title="Topics"
+        badges={count !== undefined && <Badge>{formatCount(count)}</Badge>}
+      >
+        {mayCreate && (
+          <Button kind="primary" icon="plus" onClick={() => setCreating(true)}>
+            Create topic
+          </Button>
+        )}
+      </PageHeader>
+      <div class="toolbar">
+        <SearchBox
+          label="Filter by the start of the name"
+          value={page.prefix}
+          onChange={setPrefix}
+        />
+      </div>
+      <Problem error={polled.error} />
+      {(data !== undefined || polled.error === undefined) && (
+        <div class="card">
+          {rows?.length === 0 ? (
+            <Empty
+              icon="search"
+              title="No topics"
+              text={
+                page.prefix === ""
+                  ? "There is none that you may use."
+                  : `No name begins with “${printable(page.prefix)}”.`
+              }
+            />
+          ) : (
+            <Table label="Topics" columns={columns} rows={rows} keyOf={({ name }) => name} />
+          )}
+          {(previous !== undefined || data?.more) && (
+            <Pager
+              onPrevious={previous}
+              onNext={data?.more ? () => next(names.at(-1) ?? "") : undefined}
+            >
+              {plural(names.length, "topic")} on this page
+            </Pager>
+          )}
+        </div>
+      )}
+      {isUnused && mayCreate && (
+        <div class="card">
+          <Empty
+            icon="topics"
+            title="Create your first topic"
+            text="A topic keeps the records of one kind, such as orders. This creates one and appends a record."
+          >
+            <Snippets of={appendExamples("orders", true)} />
+          </Empty>
+        </div>
+      )}
+      {isCreating && <CreateTopicDialog onClose={() => setCreating(false)} />}
+    </>
+  );
+}
+
+function Readers({
+  topic,
+  polled,
+}: {
+  readonly topic: string;
+  readonly polled: Polled<TopicReaders>;
+}): VNode {
+  const { data, error } = polled;
+  if (error !== undefined && data === undefined)
+    return (
+      <span class="faint" title={error.message}>
+        Unknown
+      </span>
+    );
+  if (data === undefined) return <Skeleton />;
+  const all = data.readers.filter((each) => each.topic === topic);
+  if (all.length === 0) return <None />;
+  const shown = all.slice(0, limits.readersShown);
+  const others = all.length - shown.length;
+  return (
+    <span class="chips">
+      {shown.map(({ group, lagRecords }) => (
+        <a
+          key={group}
+          class="chip"
+          href={groupHref(group)}
+          title={`${group}: ${plural(lagRecords, "record")} behind`}
+        >
+          <span class="truncated">{printable(group)}</span> <b>{formatShort(lagRecords)}</b>
+        </a>
+      ))}
+      {others > 0 && (
+        <a
+          class="chip more"
+          href={hrefOf("/topic/groups", { topic })}
+          title={`All groups of ${topic}`}
+        >
+          +{formatCount(others)}
+          {data.incomplete.includes(topic) && "…"}
+        </a>
+      )}
+    </span>
+  );
+}

@@ -1,0 +1,20 @@
+/** The console in Chromium. Its tests are in one process, because they share the browser. */
+import assert from "node:assert/strict";
+import { readdirSync, statSync } from "node:fs";
+import { join } from "node:path";
+import { after, describe, test } from "node:test";
+import { root } from "../../support/root.ts";
+import { closeBrowser, needsBrowser } from "./rig.ts";
+
+test("the console has at most 150 KB compressed", () => {
+  const folder = join(root, "dist", "console");
+  const assets = readdirSync(join(folder, "assets")).filter((name) => name.endsWith(".gz"));
+  const files = ["index.html", ...assets.map((name) => join("assets", name))];
+  const bytes = files.reduce((sum, name) => sum + statSync(join(folder, name)).size, 0);
+  assert.ok(assets.length >= 2 && bytes <= 150_000, `${files.join(", ")} have ${bytes} bytes`);
+});
+
+// The tests mostly wait for the next poll of a page.
+describe("the console", { ...needsBrowser, concurrency: 3 }, () => {
+  after(closeBrowser);
+});

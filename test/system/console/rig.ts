@@ -1,0 +1,121 @@
+/** Opens the console in Chromium. All tabs of a process share one browser. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import axe from "axe-core";
+import {
+  type Browser,
+  type BrowserContext,
+  type BrowserContextOptions,
+  chromium,
+  type Page,
+} from "playwright-core";
+import { commandExists, skipUnless } from "../../support/require.ts";
+
+const PROGRAM = ["chromium", "chromium-browser", "google-chrome"].find(commandExists);
+const PATIENCE_MS = 60_000;
+
+export const needsBrowser: { skip?: string } = skipUnless(PROGRAM !== undefined, "chromium");
+
+/** Text of a user that would run a script if it became markup. */
+export const MARKUP = "<img src=x onerror=alert(1)>";
+export const DESKTOP = { width: 1360, height: 860 } as const;
+export const PHONE = { width: 390, height: 844 } as const;
+
+let launched: Promise<Browser> | undefined;
+
+function browser(): Promise<Browser> {
+  const find = ["-c", 'command -v "$1"', "sh", PROGRAM ?? "chromium"];
+  return (launched ??= chromium.launch({
+    executablePath: execFileSync("/bin/sh", find, { encoding: "utf8" }).trim(),
+    // No name resolves, so the browser itself cannot reach another machine either.
+    args: [
+      "--disable-gpu",
+      "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1, EXCLUDE localhost",
+    ],
+  }));
+}
+
+export async function closeBrowser(): Promise<void> {
+  const closing = launched;
+  launched = undefined;
+  await (await closing)?.close();
+}
+
+/** A person with a browser profile of their own. Disposal fails if a tab has broken a rule of the console. */
+export interface Visitor extends AsyncDisposable {
+  readonly page: Page;
+  /** Its tabs share their connections. */
+  readonly context: BrowserContext;
+}
+
+/**
+ * Opens an address. In all tabs, these count as violations: an uncaught error, an `alert()`, a
+ * report of the content security policy, and a request to another origin.
+ */
+export async function visit(url: string, options: BrowserContextOptions = {}): Promise<Visitor> {
+  const defaults = { viewport: DESKTOP, reducedMotion: "reduce", timezoneId: "UTC" } as const;
+  const context = await (await browser()).newContext({ ...defaults, ...options });
+  context.setDefaultTimeout(PATIENCE_MS);
+  const violations: string[] = [];
+  context.on("weberror", (error) => violations.push(String(error.error().stack)));
+  context.on("dialog", (dialog) => {
+    violations.push(`a script has opened a dialog: ${dialog.message()}`);
+    void dialog.dismiss();
+  });
+  context.on("console", (message) => {
+    if (/content security policy/i.test(message.text())) violations.push(message.text());
+  });
+  context.on("request", (request) => {
+    if (new URL(request.url()).origin !== new URL(url).origin)
+      violations.push(`a request to ${request.url()}`);
+  });
+  const close = async (): Promise<void> => {
+    await context.close();
+    assert.deepEqual(violations, []);
+  };
+  try {
+    const page = await context.newPage();
+    await page.goto(url);
+    return { page, context, [Symbol.asyncDispose]: close };
+  } catch (error) {
+    await context.close();
+    throw error;
+  }
+}
+
+/**
+ * Checks what the page shows now: axe-core finds nothing in light and dark, no text has become an
+ * image, and on a phone nothing is wider than the screen.
+ */
+export async function expectAccessible(page: Page): Promise<void> {
+  if (!(await page.evaluate<boolean>("'axe' in window"))) await page.evaluate(axe.source);
+  const findings = async (options: axe.RunOptions): Promise<string[]> => {
+    const all = JSON.stringify({ ...options, preload: false, resultTypes: ["violations"] });
+    const found = await page.evaluate<axe.Result[]>(
+      `axe.run(${all}).then((each) => each.violations)`,
+    );
+    return found.flatMap(({ id, nodes }) =>
+      nodes.map((node) => `${id}: ${node.html} ${node.failureSummary ?? ""}`),
+    );
+  };
+  assert.deepEqual(await findings({}), [], "in light");
+  await page.emulateMedia({ colorScheme: "dark" });
+  assert.deepEqual(
+    await findings({ runOnly: ["color-contrast", "link-in-text-block"] }),
+    [],
+    "in dark",
+  );
+  await page.emulateMedia({ colorScheme: "light" });
+  assert.equal(await page.locator("img").count(), 0);
+  const size = page.viewportSize() ?? DESKTOP;
+  await page.setViewportSize(PHONE);
+  const width = await page.evaluate<number>("document.documentElement.scrollWidth");
+  assert.ok(width <= PHONE.width, `on a phone, the page is ${width} pixels wide`);
+  await page.setViewportSize(size);
+}
+
+/** Resolves when the figure with this label has that text. */
+export function untilFigure(page: Page, label: string, text: string | RegExp): Promise<void> {
+  const figure = page.locator(".stat", { has: page.getByText(label, { exact: true }) });
+  return figure.locator("dd").getByText(text, { exact: true }).waitFor();
+}
