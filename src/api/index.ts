@@ -42,6 +42,7 @@ export {
   recordToJson,
   startOfRecord,
 } from "./record-json.ts";
+export * from "./search-codec.ts";
 export * from "./status.ts";
 export { partitionKey, type RequestedTarget, type RequestedTopic } from "./target-fields.ts";
 export * from "./topic-codec.ts";

@@ -25,7 +25,8 @@ export type LogMethodName =
   | "ProduceGroups"
   | "ProduceAll"
   | "ListTopics"
-  | "Work";
+  | "Work"
+  | "Search";
 
 /**
  * A method whose messages are bytes. The caller and the handler encode and decode them. So the
@@ -69,6 +70,7 @@ export const LOG_METHODS: Readonly<Record<LogMethodName, LogMethod>> = Object.fr
   ProduceAll: method("ProduceAll", false, false),
   ListTopics: method("ListTopics", false, false),
   Work: method("Work", false, false),
+  Search: method("Search", false, false),
 });
 
 /** Makes the compiler demand a row of `CONTROL_METHODS` for each method of the proto file. */

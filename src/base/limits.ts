@@ -189,6 +189,15 @@ export const workerWarningsIntervalMs = 60_000;
 
 /** The topics that one request for permissions or for readers names. Their names fit into its header. */
 export const topicsNamedMax = 50;
+/** The text of a search. The time for a byte of the log grows with it, in the worst case. */
+export const searchTextBytesMax = 256;
+/** The request of a search: two lists with an offset for each partition fit. */
+export const searchRequestBytesMax: number = 64 * KiB;
+/** The records in one answer to a search. */
+export const searchRecordsMax = 1_000;
+/** The interval of requests of a search that waits for new records. */
+export const searchFollowIntervalMs = 200;
+
 /** Pairs of a group and a topic in each of their gauges. Others have a smaller value. */
 export const groupLagSeriesMax: number = 200;
 

@@ -17,6 +17,7 @@ import type {
   GroupDetails,
   GroupPage,
   GroupSummary,
+  SearchOptions,
   ServerInfo,
   ServerStatus,
   TopicInfo,
@@ -48,6 +49,7 @@ import {
 import { type StreamOptions, streamOf } from "./record-stream.ts";
 import { Retries } from "./retries.ts";
 import { permissions, type PermissionsOptions, status } from "./status.ts";
+import { search, type SearchPages } from "./search.ts";
 import * as admin from "./topic-admin.ts";
 import { WholeTopic } from "./whole-topic.ts";
 
@@ -314,6 +316,15 @@ export class HttpLog {
    */
   records(options: RecordsOptions = {}): ClosableStream<ReadRecord> {
     return streamOf(options, (signal) => this.#read({ ...options, signal }));
+  }
+
+  /**
+   * The records that contain a text, or with `newestFirst` the newest ones. The server searches, and
+   * answers in pages, which tell the progress and can be empty. Leave the loop to stop.
+   */
+  search(options: SearchOptions = {}): SearchPages {
+    const { topic: log, partition } = this.#partition;
+    return search(this.#endpoint, { log, partition }, this.#topic, options);
   }
 
   async *#read(options: RecordsOptions): AsyncGenerator<ReadRecord, void, undefined> {

@@ -54,6 +54,10 @@ export {
   ProglogError,
   type ResetPartition,
   type RunOptions,
+  type SearchBound,
+  type SearchField,
+  type SearchOptions,
+  type SearchPage,
   type ServerActivity,
   type ServerStatus,
   type StatusWarning,
@@ -94,6 +98,7 @@ export {
   textOf,
 } from "./record-json.ts";
 export type { PermissionsOptions } from "./status.ts";
+export type { FoundRecord } from "./search.ts";
 export type { ChangeTopicOptions, CreateTopicOptions } from "./topic-admin.ts";
 export type {
   PartitionAnswer,

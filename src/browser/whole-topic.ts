@@ -5,6 +5,7 @@ import {
   type ConsumerOptions,
   limits,
   ProglogError,
+  type SearchOptions,
 } from "../base/index.ts";
 import { openConsumer } from "./consumer.ts";
 import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
@@ -19,6 +20,7 @@ import {
 } from "./record-json.ts";
 import { type StreamOptions, streamOf } from "./record-stream.ts";
 import { Retries } from "./retries.ts";
+import { search, type SearchPages } from "./search.ts";
 
 /** Where a record was appended. */
 export interface PartitionAnswer {
@@ -94,6 +96,12 @@ export class WholeTopic {
   /** The same as `HttpLog.consumer`. */
   consumer(group: string, options: ConsumerOptions = {}): Consumer {
     return openConsumer(this.#endpoint, this.#name, group, options);
+  }
+
+  /** Like `HttpLog.search`. The partitions are merged by the times of their records. */
+  search(options: SearchOptions = {}): SearchPages {
+    const target = { log: this.#name, partition: ALL_PARTITIONS } as const;
+    return search(this.#endpoint, target, `&${this.#query}`, options);
   }
 
   /** The offsets of each partition. */

@@ -72,6 +72,10 @@ export type {
   ReclaimStatus,
   ResetPartition,
   RunOptions,
+  SearchBound,
+  SearchField,
+  SearchOptions,
+  SearchPage,
   TopicInfo,
   TopicSettings,
 } from "../base/index.ts";
@@ -106,6 +110,7 @@ export type {
 export { type Ack, Sent, type TopicAck } from "./produce/pending-batch.ts";
 export { Producer, type ProducerOptions, type SendOptions } from "./produce/producer.ts";
 export type { LogRecord, ReadRecord } from "./consume/read-record.ts";
+export type { FoundRecord } from "./consume/search.ts";
 export { RecordStream } from "./consume/record-stream.ts";
 export { registerScheme } from "./connection/proglog-scheme.ts";
 export type { RetryPolicy } from "./retry.ts";

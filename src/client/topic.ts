@@ -14,6 +14,7 @@ import {
   DEFAULT_TOPIC,
   type ProducerRecord,
   readError,
+  type SearchOptions,
   withFields,
 } from "../base/index.ts";
 import { checkSignal, onAbort } from "./abort.ts";
@@ -23,6 +24,7 @@ import { PartitionReader } from "./consume/partition-reader.ts";
 import type { BatchSource } from "./consume/read-batches.ts";
 import type { ReadRecord } from "./consume/read-record.ts";
 import { type MessageSource, RecordStream } from "./consume/record-stream.ts";
+import { search, type SearchPages } from "./consume/search.ts";
 import type {
   OffsetsOptions,
   ProduceAnswer,
@@ -155,6 +157,16 @@ export class Topic {
     warnOfUnknown("batches()", options, RECORDS_OPTIONS);
     const stop = new AbortController();
     return closable(this.#batches(options, stop), () => stop.abort());
+  }
+
+  /**
+   * The records that contain a text, or with `newestFirst` the newest ones. The server searches, and
+   * answers in pages, which tell the progress and can be empty. Leave the loop to stop.
+   */
+  search(options: SearchOptions = {}): SearchPages {
+    const { log, partition = 0 } = this.#target;
+    this.#calls.unnamed.used(this.#target);
+    return search(this.#calls, { log, partition }, options);
   }
 
   /** Opens a producer, which packs records into batches. Close it before the client. */

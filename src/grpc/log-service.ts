@@ -12,18 +12,28 @@ import {
   decodeGetServersRequest,
   decodeListTopicsRequest,
   decodeProduceAllRequest,
+  decodeSearchRequest,
   decodeWorkRequest,
   encodeCreateProducerResponse,
   encodeGetOffsetsResponse,
   encodeGetServersResponse,
   encodeListTopicsResponse,
   encodeProduceAllResponse,
+  encodeSearchResponse,
   encodeWorkResponse,
 } from "../api/index.ts";
 import type { LogMethodName } from "../api/index.ts";
 import { ProglogError, readBatchHeader, topicEpochOf, withFields } from "../base/index.ts";
 import type { Observer, ServersInfo, TargetedBatch } from "../base/index.ts";
-import { BATCHES, consume, listTopics, offsetsSince, tailsOf, targetOf } from "../service/index.ts";
+import {
+  BATCHES,
+  consume,
+  listTopics,
+  offsetsSince,
+  searchRecords,
+  tailsOf,
+  targetOf,
+} from "../service/index.ts";
 import type { TailFormat, Tails, WorkCalls } from "../service/index.ts";
 import {
   CallOrigin,
@@ -64,6 +74,7 @@ export interface LogHandlers extends Record<LogMethodName, UntypedHandleCall> {
   GetOffsets: Unary;
   GetServers: Unary;
   Work: Unary;
+  Search: Unary;
 }
 
 export interface LogServiceOptions {
@@ -139,6 +150,7 @@ export class LogService {
       CreateProducer: unary(statusOf, (request, call) => this.#createProducer(request, call)),
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
+      Search: unaryCounted(statusOf, (request, call) => this.#search(request, call)),
       Work: unaryCounted(statusOf, (request, call) => {
         const open = openCallOf(call);
         return this.#work.answer(decodeWorkRequest(request), {
@@ -229,6 +241,18 @@ export class LogService {
     }
     const identity = await topics.createProducer(request.name, signal(), origin);
     return encodeCreateProducerResponse(identity);
+  }
+
+  #search(bytes: Buffer, call: UnaryCall): Promise<Buffer> {
+    const signal = lazySignalOf(call);
+    const holding = openCallOf(call);
+    this.#checkOpen();
+    const request = decodeSearchRequest(bytes);
+    holding?.access?.check(request.log);
+    const caller = { subject: this.#subjectAt(call), signal: signal(), holding };
+    return inRoomOf(call, signal, async () =>
+      counted(call, encodeSearchResponse(await searchRecords(this.#tails, request, caller))),
+    );
   }
 
   async #getOffsets(bytes: Buffer, call: UnaryCall): Promise<Buffer> {

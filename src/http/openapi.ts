@@ -6,6 +6,7 @@ import * as limits from "./limits.ts";
 import { GROUP_PATHS, GROUP_SCHEMAS } from "./openapi-groups.ts";
 import { inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
 import type { Json } from "./openapi-parts.ts";
+import { SEARCH_SCHEMAS, searchOperation } from "./openapi-search.ts";
 import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./openapi-topics.ts";
 import { WORK_PATHS, WORK_SCHEMAS } from "./openapi-work.ts";
 import { PARTITIONS_HEADER } from "./origin.ts";
@@ -338,6 +339,7 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   Status: status,
   TopicOffsets: topicOffsets,
   WholeNumber: wholeNumber,
+  ...SEARCH_SCHEMAS,
   ...TOPIC_SCHEMAS,
   ...GROUP_SCHEMAS,
   ...WORK_SCHEMAS,
@@ -566,6 +568,9 @@ export const OPENAPI: Json = {
   paths: {
     "/": { get: consumeOne, post: produceOne },
     "/v1/records": { get: consumeRecords, post: produceRecords },
+    "/v1/search": {
+      post: searchOperation(TOPIC_TO_READ.filter(({ name }) => name !== "topic_epoch_min")),
+    },
     "/v1/servers": { get: getServers },
     "/v1/offsets": { get: getOffsets },
     ...TOPIC_PATHS,

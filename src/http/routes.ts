@@ -20,6 +20,7 @@ import {
   getServers,
 } from "./operations.ts";
 import { produceRecords } from "./produce.ts";
+import { search } from "./search.ts";
 import { changeTopic, createTopic, deleteTopic, getTopic, getTopics } from "./topic-routes.ts";
 import { work } from "./work.ts";
 
@@ -32,6 +33,7 @@ type Route = Readonly<Partial<Record<"GET" | "POST", Handler>>>;
 export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/", { GET: consumeOne, POST: produceOne }],
   ["/v1/records", { GET: consumeRecords, POST: produceRecords }],
+  ["/v1/search", { POST: search }],
   ["/v1/servers", { GET: getServers }],
   ["/v1/offsets", { GET: getOffsets }],
   ["/v1/topics", { GET: getTopics, POST: createTopic }],

@@ -2,8 +2,8 @@
  * # service: what all protocols share
  *
  * `http`, `grpc` and `kafka` translate requests and answers. This folder has the rest: the interfaces
- * to the topics and to the operator's methods, reads that wait for new records, the permission of each
- * operation, and the memory that a server holds for its callers.
+ * to the topics and to the operator's methods, reads that wait for new records, searches, the permission of
+ * each operation, and the memory that a server holds for its callers.
  *
  * Invariants:
  *
@@ -60,6 +60,7 @@ export {
   SEARCH_MEMORY_BYTES,
   type TimedOffset,
 } from "./offsets-by-time.ts";
+export { searchRecords } from "./search/search.ts";
 export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";
 export type { TailOptions, TailSink, TailStream } from "./tails/stream.ts";
 export { type PartitionTails, Tails } from "./tails/tails.ts";

@@ -89,5 +89,17 @@ export const kafkaSearchStepBytes: number = 256 * KiB;
 /** How far the clock of a producer may be ahead, for searches by time. */
 export const kafkaClockAheadMs = 10_000;
 
+/** One page of a search for text ends after this time, or when it has read and decompressed so much. */
+export const searchPageMs = 500;
+export const searchPageBytesMax: number = 128 * MiB;
+/** The records in its answer. A single larger one is allowed, and fits into a gRPC message. */
+export const searchAnswerBytesMax: number = 1 * MiB;
+/** The bytes that it compares between two looks at the clock. */
+export const searchWindowBytes: number = 16 * KiB;
+/** Pages that a server works on at a time, those of one subject, and those of one subject that wait. */
+export const searchesMax = 4;
+export const searchesPerSubjectMax = 2;
+export const searchesWaitingPerSubjectMax = 64;
+
 /** Single records that share a proposal. The log does not split them, so this bounds their batch. */
 export const recordRunBytesMax: number = 16 * KiB;

@@ -38,14 +38,14 @@ type Need =
 /** The permission that each method and route needs. */
 const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/log\.v1\.Log\/(Produce\w*|CreateProducer)$/, "produce"],
-  [/^\/log\.v1\.Log\/(Consume\w*|Work)$/, "consume"],
+  [/^\/log\.v1\.Log\/(Consume\w*|Work|Search)$/, "consume"],
   [/^\/log\.v1\.Log\/(GetServers|GetOffsets|ListTopics)$/, "use"],
   [/^\/grpc\.health\./, "nothing"],
   [/^\/cluster\.v1\.Cluster\/(ListGroups|DescribeGroup)$/, "see groups"],
   [/^\/cluster\.v1\.Cluster\/(ResetGroup|DeleteGroup|RedriveGroup|SkipRecord)$/, "change groups"],
   [/^\/grpc\.reflection\./, "administer"],
   [/^POST \/(v1\/records)?$/, "produce"],
-  [/^POST \/v1\/work$/, "consume"],
+  [/^POST \/v1\/(work|search)$/, "consume"],
   [/^POST \/v1\/topics/, "administer"],
   [/^POST \/v1\/groups\//, "change groups"],
   [/^(GET|HEAD) (\/|\/v1\/records)$/, "consume"],

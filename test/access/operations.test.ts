@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as api from "../../src/api/index.ts";
-import { encodeBatch } from "../../src/base/index.ts";
+import { encodeBatch, searchQueryOf } from "../../src/base/index.ts";
 import { ROUTES } from "../../src/http/routes.ts";
 import type { Api } from "../../src/kafka/api.ts";
 import * as kafka from "../../src/kafka/messages/index.ts";
@@ -231,6 +231,17 @@ const ROWS: Record<
       http("GET /v1/records?topic=orders&partition=all"),
       log("Work", api.encodeWorkRequest(WORK)),
       http("POST /v1/work?topic=orders&group=workers", {}),
+      http("POST /v1/search?topic=orders", {}),
+      log(
+        "Search",
+        api.encodeSearchRequest({
+          ...searchQueryOf({}),
+          log: "orders",
+          partition: "all",
+          topicEpoch: undefined,
+          linearizable: false,
+        }),
+      ),
       listing("topic", "read"),
       asking(kafka.FETCH, 4, {
         maxWaitMs: 0,

@@ -5,6 +5,8 @@ import {
   checkConsumerName,
   DEFAULT_TOPIC,
   ProglogError,
+  SEARCH_FIELDS,
+  searchQueryOf,
 } from "../../base/index.ts";
 import type {
   Client,
@@ -12,7 +14,10 @@ import type {
   LogRecord,
   Position,
   RecordsOptions,
+  SearchBound,
+  SearchField,
   Topic,
+  WholeTopic,
 } from "../../client/index.ts";
 import {
   addClientOptions,
@@ -30,6 +35,7 @@ import {
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { consumeGroup } from "../consume-group.ts";
+import { notice } from "../output/notice.ts";
 import { printerOf, RECORD_FORMATS } from "../output/record-printer.ts";
 import type { RecordFormat } from "../output/record-printer.ts";
 import type { Context, Run } from "../run.ts";
@@ -45,12 +51,22 @@ interface ConsumeOptions extends ClientOptions, PartitionsChoice {
   readonly limit?: number;
   readonly format?: RecordFormat;
   readonly keySeparator?: string;
+  readonly search?: string;
+  readonly ignoreCase?: boolean;
+  readonly in?: readonly SearchField[];
 }
 
 /** What all partitions are read with. */
 type Reading = Pick<RecordsOptions, "follow" | "limit" | "consistency"> & {
   readonly signal: AbortSignal;
 };
+
+/** What is read, and from where on. */
+interface Source {
+  readonly log: Topic | WholeTopic;
+  readonly from: SearchBound;
+  records(): AsyncIterable<LogRecord & { readonly partition?: number }>;
+}
 
 export function define(command: Command, run: Run): void {
   addClientOptions(command);
@@ -81,6 +97,17 @@ export function define(command: Command, run: Run): void {
         .argParser(wholeNumber(0))
         .conflicts("from"),
     )
+    .option(
+      "--search <text>",
+      "print only records that contain this text; the server searches",
+      searchText,
+    )
+    .option("-i, --ignore-case", "with --search: upper and lower case are the same")
+    .option(
+      "--in <fields>",
+      `with --search: where to look, such as key,value (default: ${SEARCH_FIELDS.join()})`,
+      searchFields,
+    )
     .option("-f, --follow", "continue with new records until Ctrl-C")
     .option(
       "--stale",
@@ -100,7 +127,7 @@ export function define(command: Command, run: Run): void {
       if (keySeparator !== undefined && (format === "json" || format === "columns")) {
         command.error(`error: --format ${format} has the keys: leave out --key-separator`);
       }
-      const conflict = conflictOfGroup(options);
+      const conflict = conflictOfSearch(options) ?? conflictOfGroup(options);
       if (conflict !== undefined) command.error(`error: ${conflict}`);
       const { group } = options;
       await run(options, (context) =>
@@ -112,12 +139,34 @@ export function define(command: Command, run: Run): void {
 }
 
 function groupName(text: string): string {
+  asArgument(() => checkConsumerName(text));
+  return text;
+}
+
+function searchText(text: string): string {
+  // An unset shell variable must not print all records.
+  if (text === "") throw new InvalidArgumentError("The text is empty.");
+  return asArgument(() => searchQueryOf({ text }).text);
+}
+
+function searchFields(text: string): readonly SearchField[] {
+  return asArgument(() => searchQueryOf({ fields: text.split(",") as SearchField[] }).fields);
+}
+
+function asArgument<T>(read: () => T): T {
   try {
-    checkConsumerName(text);
-    return text;
+    return read();
   } catch (error) {
     throw new InvalidArgumentError(`${ProglogError.from(error).message}.`);
   }
+}
+
+function conflictOfSearch(options: ConsumeOptions): string | undefined {
+  if (options.search !== undefined) {
+    return options.group && "a group finishes every record that it gets: leave out --search";
+  }
+  if (options.in !== undefined) return "--in needs --search";
+  return options.ignoreCase === true ? "--ignore-case needs --search" : undefined;
 }
 
 function conflictOfGroup(options: ConsumeOptions): string | undefined {
@@ -150,9 +199,13 @@ async function consume(
       ? await connectToFollow(context, address, options)
       : connectTo(context, address, options);
     try {
-      const records: AsyncIterable<LogRecord & { readonly partition?: number }> = isWhole
+      const source = isWhole
         ? await wholeTopic(client, topic, options, reading)
         : await onePartition(context, client, options, reading);
+      const records =
+        options.search === undefined
+          ? source.records()
+          : matches(context, client, source, options, reading);
       const chosen = typeof partition === "number" ? partition : 0;
       for await (const record of records) {
         print(record, record.partition ?? chosen);
@@ -170,22 +223,29 @@ async function consume(
 async function onePartition(
   context: Context,
   client: Client,
-  { topic, partition, from, last }: ConsumeOptions,
+  { topic, partition, from, last, search }: ConsumeOptions,
   reading: Reading,
-): Promise<AsyncIterable<LogRecord>> {
+): Promise<Source> {
   const log = topicOf(client, {
     topic,
     partition: partition === ALL_PARTITIONS ? undefined : partition,
   });
   const { follow, consistency, signal } = reading;
-  if (follow === true && typeof from === "number") await warnOfWait(context, log, from);
+  if (follow === true && search === undefined && typeof from === "number") {
+    await warnOfWait(context, log, from);
+  }
   if (topic !== undefined && partition === undefined) {
     const remedy = "--partition all reads the whole topic";
     await noticeOfPartitions(context, client, topic, remedy);
   }
-  if (last === undefined) return log.records({ ...reading, from });
+  const at = (start: Position): Source => ({
+    log,
+    from: start,
+    records: () => log.records({ ...reading, from: start }),
+  });
+  if (last === undefined) return at(from);
   const { lowest, next } = await log.offsets({ consistency, signal });
-  return log.records({ ...reading, from: Math.max(lowest, next - last) });
+  return at(Math.max(lowest, next - last));
 }
 
 async function wholeTopic(
@@ -193,14 +253,44 @@ async function wholeTopic(
   name: string,
   { from, last }: ConsumeOptions,
   reading: Reading,
-): Promise<AsyncIterable<LogRecord & { readonly partition: number }>> {
+): Promise<Source> {
   const log = client.topic(name, { partition: ALL_PARTITIONS });
-  if (last === undefined && typeof from !== "number") return log.records({ ...reading, from });
+  const at = (start: Exclude<SearchBound, number>): Source => ({
+    log,
+    from: start,
+    records: () => log.records({ ...reading, from: start }),
+  });
+  if (last === undefined && typeof from !== "number") return at(from);
   const { consistency, signal } = reading;
   const offsets = (await log.offsets({ consistency, signal })).map(({ lowest, next }) =>
     typeof from === "number" ? from : Math.max(lowest, next - (last ?? 0)),
   );
-  return log.records({ ...reading, from: offsets });
+  return at(offsets);
+}
+
+async function* matches(
+  context: Context,
+  client: Client,
+  { log, from }: Source,
+  { search: text, ignoreCase, in: fields }: ConsumeOptions,
+  reading: Reading,
+): AsyncGenerator<LogRecord & { readonly partition: number }, void, undefined> {
+  if (reading.limit === 0) return;
+  for await (const page of log.search({ ...reading, from, text, ignoreCase, fields })) {
+    if (page.deleted > 0) {
+      notice(context, `${page.deleted} records were deleted before the search reached them`);
+    }
+    for (const found of page.records) {
+      if (!found.isCut) {
+        yield found;
+        continue;
+      }
+      // Only records above 1 MiB are cut, which only compressed batches can have.
+      const { topic, partition, offset } = found;
+      const range = { from: offset, limit: 1, signal: reading.signal };
+      for await (const record of client.topic(topic, { partition }).records(range)) yield record;
+    }
+  }
 }
 
 /** An offset beyond the end is often a mistake, such as an offset of another log or a time in milliseconds. */

@@ -18,7 +18,8 @@ export function routeOf(path: string): Route {
   if (service !== LOG_SERVICE) return "any";
   if (method.startsWith("Produce") || method === "CreateProducer" || method === "Work")
     return "leader";
-  return method.startsWith("Consume") || method === "GetOffsets" ? "follower" : "any";
+  const reads = method.startsWith("Consume") || method === "GetOffsets" || method === "Search";
+  return reads ? "follower" : "any";
 }
 
 export function isRoute(word: string | undefined): word is Route {

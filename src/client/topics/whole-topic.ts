@@ -1,16 +1,19 @@
 import type { Offsets, RequestedTarget } from "../../api/index.ts";
 import {
+  ALL_PARTITIONS,
   type Consumer,
   type ConsumerOptions,
   partitionOfKey,
   type ProducerRecord,
   reading,
   type RecordInput,
+  type SearchOptions,
 } from "../../base/index.ts";
 import { checkAppend, invalid } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import { PartitionReader } from "../consume/partition-reader.ts";
+import { search, type SearchPages } from "../consume/search.ts";
 import { TopicStream } from "../consume/topic-stream.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
@@ -94,6 +97,11 @@ export class WholeTopic {
   records(options: TopicRecordsOptions = {}): TopicStream {
     warnOfUnknown("records() of a whole topic", options, RECORDS_OPTIONS);
     return new TopicStream(this.#calls, this.name, options);
+  }
+
+  /** Like `Topic.search`. The partitions are merged by the times of their records. */
+  search(options: SearchOptions = {}): SearchPages {
+    return search(this.#calls, { log: this.name, partition: ALL_PARTITIONS }, options);
   }
 
   /** The same as `Topic.consumer`. */

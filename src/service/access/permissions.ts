@@ -73,6 +73,7 @@ const LOG: Readonly<Record<LogMethodName, Operation>> = {
   Consume: "consume",
   ConsumeStream: "consume",
   ConsumeBatches: "consume",
+  Search: "consume",
   // Its outputs need `produce` for their topics.
   Work: "consume",
   GetOffsets: "describeTopic",
@@ -112,6 +113,7 @@ const ROUTES: Readonly<Record<string, Operation>> = {
   "POST /": "produce",
   "GET /v1/records": "consume",
   "POST /v1/records": "produce",
+  "POST /v1/search": "consume",
   "POST /v1/work": "consume",
   "GET /v1/offsets": "describeTopic",
   "GET /v1/servers": "list",

@@ -2,6 +2,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { assert, offsetOutOfRange, ProglogError, readBatchHeader } from "../../base/index.ts";
 import type { RecordCursor } from "../../base/index.ts";
 import { cursorIn } from "../../compression/index.ts";
+import type { Holding } from "../memory/meter.ts";
 import type { PartitionReader } from "../topics.ts";
 import type { LargeBatch, LargeBatches, LargeReader } from "./large-batches.ts";
 
@@ -165,5 +166,51 @@ export async function readLargeRecord<T>(
   } finally {
     signal.removeEventListener("abort", wake);
     read.close();
+  }
+}
+
+/**
+ * Runs `work` on a whole large batch, when it is in memory. If its turn ends before the work does, its
+ * memory counts for the caller from then on.
+ */
+export async function withLargeBatch(
+  { large: all, log }: { readonly large: LargeBatches; readonly log: PartitionReader },
+  range: { readonly offset: number; readonly endOffset: number },
+  caller: { readonly signal: AbortSignal; readonly holding: Pick<Holding, "hold"> | undefined },
+  work: (content: NonNullable<LargeBatch["content"]>) => Promise<void>,
+): Promise<void> {
+  const { signal, holding } = caller;
+  let resume: (() => void) | undefined;
+  let large: LargeBatch | undefined;
+  let usedBytes = 0;
+  let heldBytes = 0;
+  const wake = (): void => resume?.();
+  const onDropped = (): void => {
+    large = undefined;
+    heldBytes = usedBytes;
+    // The meter may be closing accounts at this moment.
+    queueMicrotask(() => holding?.hold(heldBytes));
+    wake();
+  };
+  const reader: LargeReader = { wake, onDropped };
+  signal.addEventListener("abort", wake);
+  try {
+    for (;;) {
+      signal.throwIfAborted();
+      large ??= all.join(reader, log, range.offset, range.endOffset);
+      const { content, failure } = large;
+      if (failure !== undefined) throw failure.error;
+      if (content !== undefined) {
+        all.use(large);
+        usedBytes = content.batch.length + content.records.length;
+        await work(content);
+        return;
+      }
+      await new Promise<void>((resolve) => (resume = resolve));
+    }
+  } finally {
+    signal.removeEventListener("abort", wake);
+    all.leave(reader, large);
+    holding?.hold(-heldBytes);
   }
 }

@@ -3,6 +3,7 @@ import type { Clock } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { LinkedList } from "../linked-list.ts";
 import { processMeter } from "../memory/meter.ts";
+import { SearchTurns } from "../search/search-turns.ts";
 import type { PartitionReader, Topics } from "../topics.ts";
 import { inflateRun } from "./inflate.ts";
 import { LargeBatches } from "./large-batches.ts";
@@ -30,10 +31,11 @@ export class Tails {
   readonly reads: Slots = new Slots(limits.tailReadsMax);
   readonly pages: KeptPages = new KeptPages();
   readonly large: LargeBatches;
+  readonly searches: SearchTurns = new SearchTurns();
+  readonly clock: Clock;
   /** The partitions with readers. */
   readonly active: Set<PartitionTails> = new Set<PartitionTails>();
   readonly #partitions = new WeakMap<PartitionReader, PartitionTails>();
-  readonly #clock: Clock;
   readonly #runSoon: (task: () => void) => void;
   readonly #ready = new LinkedList<TailEntry>();
   #count = 0;
@@ -49,7 +51,7 @@ export class Tails {
     schedule: (task: () => void) => void = (task) => void setImmediate(task),
   ) {
     this.topics = topics;
-    this.#clock = clock;
+    this.clock = clock;
     this.large = new LargeBatches(clock, processMeter());
     this.#runSoon = schedule;
   }
@@ -126,7 +128,7 @@ export class Tails {
   }
 
   turnIsOver(): boolean {
-    return this.#clock.monotonic() >= this.#turnEndsAt;
+    return this.clock.monotonic() >= this.#turnEndsAt;
   }
 
   #schedule(): void {
@@ -139,7 +141,7 @@ export class Tails {
   }
 
   #run(): void {
-    this.#turnEndsAt = this.#clock.monotonic() + limits.tailTurnMs;
+    this.#turnEndsAt = this.clock.monotonic() + limits.tailTurnMs;
     do {
       const entry = this.#ready.shift();
       if (entry === undefined) return;

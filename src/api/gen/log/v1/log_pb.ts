@@ -15,7 +15,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file log/v1/log.proto.
  */
 export const file_log_v1_log: GenFile = /*@__PURE__*/
-  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0iuwEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCEISChBfZXhwZWN0ZWRfb2Zmc2V0IkQKDFByb2R1Y2VHcm91cBIKCgJpZBgBIAEoBBIoCghyZXF1ZXN0cxgCIAMoCzIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdCJIChJQcm9kdWNlR3JvdXBSZXN1bHQSCgoCaWQYASABKAQSJgoHcmVzdWx0cxgCIAMoCzIVLmxvZy52MS5Qcm9kdWNlUmVzdWx0ImAKDVByb2R1Y2VSZXN1bHQSKQoIcmVzcG9uc2UYASABKAsyFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlEg4KBnN0YXR1cxgCIAEoDBIUCgxub3RfYXBwZW5kZWQYAyABKAgibQoPUHJvZHVjZVJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIMCgR0ZXJtGAogASgEEhQKDHRpbWVzdGFtcF9tcxgLIAEoAxIRCglkdXBsaWNhdGUYDCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQi6AEKDkNvbnN1bWVSZXF1ZXN0Eg4KBm9mZnNldBgBIAEoBBILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSFwoKbWluX29mZnNldBgMIAEoBEgAiAEBEhMKC21heF9yZWNvcmRzGA0gASgEEhEKCW1heF9ieXRlcxgOIAEoBBIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg0KC19taW5fb2Zmc2V0IjEKD0NvbnN1bWVSZXNwb25zZRIeCgZyZWNvcmQYAiABKAsyDi5sb2cudjEuUmVjb3JkIhMKEUdldFNlcnZlcnNSZXF1ZXN0Iq8BCgZTZXJ2ZXISCgoCaWQYASABKAkSEAoIcnBjX2FkZHIYAiABKAkSEQoJaXNfbGVhZGVyGAMgASgIEhoKBHJvbGUYCiABKA4yDC5sb2cudjEuUm9sZRIbCg5oaWdoX3dhdGVybWFyaxgLIAEoBEgAiAEBEhEKCWh0dHBfYWRkchgMIAEoCRIVCg1mc3luY19yZWxheGVkGA0gASgIQhEKD19oaWdoX3dhdGVybWFyayJXChJHZXRTZXJ2ZXJzUmVzcG9uc2USHwoHc2VydmVycxgBIAMoCzIOLmxvZy52MS5TZXJ2ZXISEgoKY2x1c3Rlcl9pZBgKIAEoCRIMCgR0ZXJtGAsgASgEIrQBChNQcm9kdWNlQmF0Y2hSZXF1ZXN0Eg0KBWJhdGNoGAEgASgMEgsKA2xvZxgKIAEoCRIcCg9leHBlY3RlZF9vZmZzZXQYCyABKARIAIgBARIRCglwYXJ0aXRpb24YFCABKA0SDgoGY3JlYXRlGBUgASgIEiwKB3NldmVyYWwYHiADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdEISChBfZXhwZWN0ZWRfb2Zmc2V0Ir8BChRQcm9kdWNlQmF0Y2hSZXNwb25zZRITCgtiYXNlX29mZnNldBgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKA0SDAoEdGVybRgDIAEoBBIRCglkdXBsaWNhdGUYBCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQSLQoHc2V2ZXJhbBgeIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZRIXCg9hY2NlcHRzX3NldmVyYWwYHyABKAgiQgoRUHJvZHVjZUFsbFJlcXVlc3QSLQoIcmVxdWVzdHMYASADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdCJFChJQcm9kdWNlQWxsUmVzcG9uc2USLwoJcmVzcG9uc2VzGAEgAygLMhwubG9nLnYxLlByb2R1Y2VCYXRjaFJlc3BvbnNlIj0KCVBhcnRpdGlvbhIOCgZsb3dlc3QYASABKAQSDAoEbmV4dBgCIAEoBBISCgpzaXplX2J5dGVzGAMgASgEIqgBCgVUb3BpYxIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgJEi0KCHNldHRpbmdzGAMgAygLMhsubG9nLnYxLlRvcGljLlNldHRpbmdzRW50cnkSJQoKcGFydGl0aW9ucxgEIAMoCzIRLmxvZy52MS5QYXJ0aXRpb24aLwoNU2V0dGluZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkEKEUxpc3RUb3BpY3NSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRINCgVhZnRlchgCIAEoCRINCgVsaW1pdBgDIAEoDSKPAQoSTGlzdFRvcGljc1Jlc3BvbnNlEh0KBnRvcGljcxgBIAMoCzINLmxvZy52MS5Ub3BpYxIMCgRtb3JlGAIgASgIEhkKEXJlY2xhaW1hYmxlX2J5dGVzGAMgASgEEhcKD3JlY2xhaW1lZF9ieXRlcxgEIAEoBBIYChBwZW5kaW5nX2VyYXN1cmVzGAUgASgNIlQKFENvbnN1bWVCYXRjaFJlc3BvbnNlEg8KB2JhdGNoZXMYASABKAwSFgoOaGlnaF93YXRlcm1hcmsYAiABKAQSEwoLdG9waWNfZXBvY2gYFCABKAQiMgoVQ3JlYXRlUHJvZHVjZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSCwoDbG9nGAogASgJIjMKFkNyZWF0ZVByb2R1Y2VyUmVzcG9uc2USCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0itwEKEUdldE9mZnNldHNSZXF1ZXN0EhkKDHRpbWVzdGFtcF9tcxgBIAEoA0gAiAEBEgsKA2xvZxgKIAEoCRIoCgtjb25zaXN0ZW5jeRgLIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg8KDV90aW1lc3RhbXBfbXMinQEKEkdldE9mZnNldHNSZXNwb25zZRIOCgZsb3dlc3QYASABKAQSDAoEbmV4dBgCIAEoBBIZCgxhdF90aW1lc3RhbXAYAyABKARIAIgBARIoCgtjb25zaXN0ZW5jeRgEIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRITCgt0b3BpY19lcG9jaBgUIAEoBEIPCg1fYXRfdGltZXN0YW1wIukBCgtXb3JrUmVxdWVzdBINCgVncm91cBgBIAEoCRIOCgZ3b3JrZXIYAiABKAkSEgoKcmVxdWVzdF9pZBgDIAEoCRIjCgdyZXN1bHRzGAQgAygLMhIubG9nLnYxLldvcmtSZXN1bHQSEgoKbWF4X2xlYXNlcxgFIAEoDRITCgtydW5fcmVjb3JkcxgGIAEoDRIPCgd3YWl0X21zGAcgASgNEiYKCHNldHRpbmdzGAggASgLMhQubG9nLnYxLldvcmtTZXR0aW5ncxILCgNsb2cYCiABKAkSEwoLdG9waWNfZXBvY2gYFiABKAQimQQKDFdvcmtTZXR0aW5ncxIuCglmcm9tX2VkZ2UYASABKA4yGS5sb2cudjEuV29ya1NldHRpbmdzLkVkZ2VIABIbChFmcm9tX3RpbWVzdGFtcF9tcxgCIAEoA0gAEjQKDGZyb21fb2Zmc2V0cxgDIAEoCzIcLmxvZy52MS5Xb3JrU2V0dGluZ3MuT2Zmc2V0c0gAEikKBW9yZGVyGAQgASgOMhoubG9nLnYxLldvcmtTZXR0aW5ncy5PcmRlchISCghhdHRlbXB0cxgFIAEoDUgBEhwKEnVubGltaXRlZF9hdHRlbXB0cxgGIAEoCEgBEhkKDGRlbGF5X21zX21pbhgHIAEoDUgCiAEBEhkKDGRlbGF5X21zX21heBgIIAEoDUgDiAEBEhUKCGxlYXNlX21zGAkgASgNSASIAQEaGgoHT2Zmc2V0cxIPCgdvZmZzZXRzGAEgAygEIiQKBEVkZ2USDgoKRURHRV9TVEFSVBAAEgwKCEVER0VfRU5EEAEiUgoFT3JkZXISFQoRT1JERVJfVU5TUEVDSUZJRUQQABINCglPUkRFUl9LRVkQARITCg9PUkRFUl9QQVJUSVRJT04QAhIOCgpPUkRFUl9OT05FEANCBgoEZnJvbUIPCg1hdHRlbXB0X2xpbWl0Qg8KDV9kZWxheV9tc19taW5CDwoNX2RlbGF5X21zX21heEILCglfbGVhc2VfbXMitgIKCldvcmtSZXN1bHQSDQoFbGVhc2UYASABKAkSDgoGb2Zmc2V0GAIgASgEEisKB291dGNvbWUYAyABKA4yGi5sb2cudjEuV29ya1Jlc3VsdC5PdXRjb21lEhUKCGRlbGF5X21zGAQgASgNSACIAQESDQoFZXJyb3IYBSABKAkSIwoHb3V0cHV0cxgGIAMoCzISLmxvZy52MS5Xb3JrT3V0cHV0IoMBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABIQCgxPVVRDT01FX0RPTkUQARIQCgxPVVRDT01FX0ZBSUwQAhISCg5PVVRDT01FX1JFSkVDVBADEhMKD09VVENPTUVfUkVMRUFTRRAEEhIKDk9VVENPTUVfRVhURU5EEAVCCwoJX2RlbGF5X21zIl8KCldvcmtPdXRwdXQSHgoGcmVjb3JkGAEgASgLMg4ubG9nLnYxLlJlY29yZBILCgNsb2cYCiABKAkSFgoJcGFydGl0aW9uGBQgASgNSACIAQFCDAoKX3BhcnRpdGlvbiJ9CgxXb3JrUmVzcG9uc2USHQoGbGVhc2VzGAEgAygLMg0ubG9nLnYxLkxlYXNlEiQKB3JlZnVzZWQYAiADKAsyEy5sb2cudjEuV29ya1JlZnVzYWwSEwoLbGFnX3JlY29yZHMYAyABKAQSEwoLdG9waWNfZXBvY2gYFCABKAQiagoFTGVhc2USDQoFbGVhc2UYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgNEg8KB2F0dGVtcHQYBCABKA0SHwoHcmVjb3JkcxgFIAMoCzIOLmxvZy52MS5SZWNvcmQingEKC1dvcmtSZWZ1c2FsEg0KBWxlYXNlGAEgASgJEgwKBGNvZGUYAiABKAkSDwoHbWVzc2FnZRgDIAEoCRIxCgdkZXRhaWxzGAQgAygLMiAubG9nLnYxLldvcmtSZWZ1c2FsLkRldGFpbHNFbnRyeRouCgxEZXRhaWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASoqCgtDb25zaXN0ZW5jeRIJCgVTVEFMRRAAEhAKDExJTkVBUklaQUJMRRABKh4KBFJvbGUSCQoFVk9URVIQABILCgdMRUFSTkVSEAEymwcKA0xvZxI8CgdQcm9kdWNlEhYubG9nLnYxLlByb2R1Y2VSZXF1ZXN0GhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZSIAEjwKB0NvbnN1bWUSFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaFy5sb2cudjEuQ29uc3VtZVJlc3BvbnNlIgASRAoNQ29uc3VtZVN0cmVhbRIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBoXLmxvZy52MS5Db25zdW1lUmVzcG9uc2UiADABEkYKDVByb2R1Y2VTdHJlYW0SFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QaFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlIgAoATABEkUKCkdldFNlcnZlcnMSGS5sb2cudjEuR2V0U2VydmVyc1JlcXVlc3QaGi5sb2cudjEuR2V0U2VydmVyc1Jlc3BvbnNlIgASUQoOUHJvZHVjZUJhdGNoZXMSGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdBocLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZSIAKAEwARJKCg5Db25zdW1lQmF0Y2hlcxIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBocLmxvZy52MS5Db25zdW1lQmF0Y2hSZXNwb25zZSIAMAESUQoOQ3JlYXRlUHJvZHVjZXISHS5sb2cudjEuQ3JlYXRlUHJvZHVjZXJSZXF1ZXN0Gh4ubG9nLnYxLkNyZWF0ZVByb2R1Y2VyUmVzcG9uc2UiABJFCgpHZXRPZmZzZXRzEhkubG9nLnYxLkdldE9mZnNldHNSZXF1ZXN0GhoubG9nLnYxLkdldE9mZnNldHNSZXNwb25zZSIAEkcKDVByb2R1Y2VHcm91cHMSFC5sb2cudjEuUHJvZHVjZUdyb3VwGhoubG9nLnYxLlByb2R1Y2VHcm91cFJlc3VsdCIAKAEwARJFCgpQcm9kdWNlQWxsEhkubG9nLnYxLlByb2R1Y2VBbGxSZXF1ZXN0GhoubG9nLnYxLlByb2R1Y2VBbGxSZXNwb25zZSIAEkUKCkxpc3RUb3BpY3MSGS5sb2cudjEuTGlzdFRvcGljc1JlcXVlc3QaGi5sb2cudjEuTGlzdFRvcGljc1Jlc3BvbnNlIgASMwoEV29yaxITLmxvZy52MS5Xb3JrUmVxdWVzdBoULmxvZy52MS5Xb3JrUmVzcG9uc2UiAGIGcHJvdG8z");
+  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0iuwEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCEISChBfZXhwZWN0ZWRfb2Zmc2V0IkQKDFByb2R1Y2VHcm91cBIKCgJpZBgBIAEoBBIoCghyZXF1ZXN0cxgCIAMoCzIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdCJIChJQcm9kdWNlR3JvdXBSZXN1bHQSCgoCaWQYASABKAQSJgoHcmVzdWx0cxgCIAMoCzIVLmxvZy52MS5Qcm9kdWNlUmVzdWx0ImAKDVByb2R1Y2VSZXN1bHQSKQoIcmVzcG9uc2UYASABKAsyFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlEg4KBnN0YXR1cxgCIAEoDBIUCgxub3RfYXBwZW5kZWQYAyABKAgibQoPUHJvZHVjZVJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIMCgR0ZXJtGAogASgEEhQKDHRpbWVzdGFtcF9tcxgLIAEoAxIRCglkdXBsaWNhdGUYDCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQi6AEKDkNvbnN1bWVSZXF1ZXN0Eg4KBm9mZnNldBgBIAEoBBILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSFwoKbWluX29mZnNldBgMIAEoBEgAiAEBEhMKC21heF9yZWNvcmRzGA0gASgEEhEKCW1heF9ieXRlcxgOIAEoBBIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg0KC19taW5fb2Zmc2V0IjEKD0NvbnN1bWVSZXNwb25zZRIeCgZyZWNvcmQYAiABKAsyDi5sb2cudjEuUmVjb3JkIhMKEUdldFNlcnZlcnNSZXF1ZXN0Iq8BCgZTZXJ2ZXISCgoCaWQYASABKAkSEAoIcnBjX2FkZHIYAiABKAkSEQoJaXNfbGVhZGVyGAMgASgIEhoKBHJvbGUYCiABKA4yDC5sb2cudjEuUm9sZRIbCg5oaWdoX3dhdGVybWFyaxgLIAEoBEgAiAEBEhEKCWh0dHBfYWRkchgMIAEoCRIVCg1mc3luY19yZWxheGVkGA0gASgIQhEKD19oaWdoX3dhdGVybWFyayJXChJHZXRTZXJ2ZXJzUmVzcG9uc2USHwoHc2VydmVycxgBIAMoCzIOLmxvZy52MS5TZXJ2ZXISEgoKY2x1c3Rlcl9pZBgKIAEoCRIMCgR0ZXJtGAsgASgEIrQBChNQcm9kdWNlQmF0Y2hSZXF1ZXN0Eg0KBWJhdGNoGAEgASgMEgsKA2xvZxgKIAEoCRIcCg9leHBlY3RlZF9vZmZzZXQYCyABKARIAIgBARIRCglwYXJ0aXRpb24YFCABKA0SDgoGY3JlYXRlGBUgASgIEiwKB3NldmVyYWwYHiADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdEISChBfZXhwZWN0ZWRfb2Zmc2V0Ir8BChRQcm9kdWNlQmF0Y2hSZXNwb25zZRITCgtiYXNlX29mZnNldBgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKA0SDAoEdGVybRgDIAEoBBIRCglkdXBsaWNhdGUYBCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQSLQoHc2V2ZXJhbBgeIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZRIXCg9hY2NlcHRzX3NldmVyYWwYHyABKAgiQgoRUHJvZHVjZUFsbFJlcXVlc3QSLQoIcmVxdWVzdHMYASADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdCJFChJQcm9kdWNlQWxsUmVzcG9uc2USLwoJcmVzcG9uc2VzGAEgAygLMhwubG9nLnYxLlByb2R1Y2VCYXRjaFJlc3BvbnNlIj0KCVBhcnRpdGlvbhIOCgZsb3dlc3QYASABKAQSDAoEbmV4dBgCIAEoBBISCgpzaXplX2J5dGVzGAMgASgEIqgBCgVUb3BpYxIMCgRuYW1lGAEgASgJEgoKAmlkGAIgASgJEi0KCHNldHRpbmdzGAMgAygLMhsubG9nLnYxLlRvcGljLlNldHRpbmdzRW50cnkSJQoKcGFydGl0aW9ucxgEIAMoCzIRLmxvZy52MS5QYXJ0aXRpb24aLwoNU2V0dGluZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIkEKEUxpc3RUb3BpY3NSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRINCgVhZnRlchgCIAEoCRINCgVsaW1pdBgDIAEoDSKPAQoSTGlzdFRvcGljc1Jlc3BvbnNlEh0KBnRvcGljcxgBIAMoCzINLmxvZy52MS5Ub3BpYxIMCgRtb3JlGAIgASgIEhkKEXJlY2xhaW1hYmxlX2J5dGVzGAMgASgEEhcKD3JlY2xhaW1lZF9ieXRlcxgEIAEoBBIYChBwZW5kaW5nX2VyYXN1cmVzGAUgASgNIlQKFENvbnN1bWVCYXRjaFJlc3BvbnNlEg8KB2JhdGNoZXMYASABKAwSFgoOaGlnaF93YXRlcm1hcmsYAiABKAQSEwoLdG9waWNfZXBvY2gYFCABKAQiMgoVQ3JlYXRlUHJvZHVjZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSCwoDbG9nGAogASgJIjMKFkNyZWF0ZVByb2R1Y2VyUmVzcG9uc2USCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0itwEKEUdldE9mZnNldHNSZXF1ZXN0EhkKDHRpbWVzdGFtcF9tcxgBIAEoA0gAiAEBEgsKA2xvZxgKIAEoCRIoCgtjb25zaXN0ZW5jeRgLIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg8KDV90aW1lc3RhbXBfbXMinQEKEkdldE9mZnNldHNSZXNwb25zZRIOCgZsb3dlc3QYASABKAQSDAoEbmV4dBgCIAEoBBIZCgxhdF90aW1lc3RhbXAYAyABKARIAIgBARIoCgtjb25zaXN0ZW5jeRgEIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRITCgt0b3BpY19lcG9jaBgUIAEoBEIPCg1fYXRfdGltZXN0YW1wIukBCgtXb3JrUmVxdWVzdBINCgVncm91cBgBIAEoCRIOCgZ3b3JrZXIYAiABKAkSEgoKcmVxdWVzdF9pZBgDIAEoCRIjCgdyZXN1bHRzGAQgAygLMhIubG9nLnYxLldvcmtSZXN1bHQSEgoKbWF4X2xlYXNlcxgFIAEoDRITCgtydW5fcmVjb3JkcxgGIAEoDRIPCgd3YWl0X21zGAcgASgNEiYKCHNldHRpbmdzGAggASgLMhQubG9nLnYxLldvcmtTZXR0aW5ncxILCgNsb2cYCiABKAkSEwoLdG9waWNfZXBvY2gYFiABKAQimQQKDFdvcmtTZXR0aW5ncxIuCglmcm9tX2VkZ2UYASABKA4yGS5sb2cudjEuV29ya1NldHRpbmdzLkVkZ2VIABIbChFmcm9tX3RpbWVzdGFtcF9tcxgCIAEoA0gAEjQKDGZyb21fb2Zmc2V0cxgDIAEoCzIcLmxvZy52MS5Xb3JrU2V0dGluZ3MuT2Zmc2V0c0gAEikKBW9yZGVyGAQgASgOMhoubG9nLnYxLldvcmtTZXR0aW5ncy5PcmRlchISCghhdHRlbXB0cxgFIAEoDUgBEhwKEnVubGltaXRlZF9hdHRlbXB0cxgGIAEoCEgBEhkKDGRlbGF5X21zX21pbhgHIAEoDUgCiAEBEhkKDGRlbGF5X21zX21heBgIIAEoDUgDiAEBEhUKCGxlYXNlX21zGAkgASgNSASIAQEaGgoHT2Zmc2V0cxIPCgdvZmZzZXRzGAEgAygEIiQKBEVkZ2USDgoKRURHRV9TVEFSVBAAEgwKCEVER0VfRU5EEAEiUgoFT3JkZXISFQoRT1JERVJfVU5TUEVDSUZJRUQQABINCglPUkRFUl9LRVkQARITCg9PUkRFUl9QQVJUSVRJT04QAhIOCgpPUkRFUl9OT05FEANCBgoEZnJvbUIPCg1hdHRlbXB0X2xpbWl0Qg8KDV9kZWxheV9tc19taW5CDwoNX2RlbGF5X21zX21heEILCglfbGVhc2VfbXMitgIKCldvcmtSZXN1bHQSDQoFbGVhc2UYASABKAkSDgoGb2Zmc2V0GAIgASgEEisKB291dGNvbWUYAyABKA4yGi5sb2cudjEuV29ya1Jlc3VsdC5PdXRjb21lEhUKCGRlbGF5X21zGAQgASgNSACIAQESDQoFZXJyb3IYBSABKAkSIwoHb3V0cHV0cxgGIAMoCzISLmxvZy52MS5Xb3JrT3V0cHV0IoMBCgdPdXRjb21lEhcKE09VVENPTUVfVU5TUEVDSUZJRUQQABIQCgxPVVRDT01FX0RPTkUQARIQCgxPVVRDT01FX0ZBSUwQAhISCg5PVVRDT01FX1JFSkVDVBADEhMKD09VVENPTUVfUkVMRUFTRRAEEhIKDk9VVENPTUVfRVhURU5EEAVCCwoJX2RlbGF5X21zIl8KCldvcmtPdXRwdXQSHgoGcmVjb3JkGAEgASgLMg4ubG9nLnYxLlJlY29yZBILCgNsb2cYCiABKAkSFgoJcGFydGl0aW9uGBQgASgNSACIAQFCDAoKX3BhcnRpdGlvbiJ9CgxXb3JrUmVzcG9uc2USHQoGbGVhc2VzGAEgAygLMg0ubG9nLnYxLkxlYXNlEiQKB3JlZnVzZWQYAiADKAsyEy5sb2cudjEuV29ya1JlZnVzYWwSEwoLbGFnX3JlY29yZHMYAyABKAQSEwoLdG9waWNfZXBvY2gYFCABKAQiagoFTGVhc2USDQoFbGVhc2UYASABKAkSDQoFdG9waWMYAiABKAkSEQoJcGFydGl0aW9uGAMgASgNEg8KB2F0dGVtcHQYBCABKA0SHwoHcmVjb3JkcxgFIAMoCzIOLmxvZy52MS5SZWNvcmQingEKC1dvcmtSZWZ1c2FsEg0KBWxlYXNlGAEgASgJEgwKBGNvZGUYAiABKAkSDwoHbWVzc2FnZRgDIAEoCRIxCgdkZXRhaWxzGAQgAygLMiAubG9nLnYxLldvcmtSZWZ1c2FsLkRldGFpbHNFbnRyeRouCgxEZXRhaWxzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASLYBAoNU2VhcmNoUmVxdWVzdBIMCgR0ZXh0GAEgASgJEhMKC2lnbm9yZV9jYXNlGAIgASgIEisKBmZpZWxkcxgDIAMoDjIbLmxvZy52MS5TZWFyY2hSZXF1ZXN0LkZpZWxkEikKBGZyb20YBCABKAsyGy5sb2cudjEuU2VhcmNoUmVxdWVzdC5Cb3VuZBInCgJ0bxgFIAEoCzIbLmxvZy52MS5TZWFyY2hSZXF1ZXN0LkJvdW5kEhQKDG5ld2VzdF9maXJzdBgGIAEoCBITCgttYXhfcmVjb3JkcxgHIAEoDRIYChBtYXhfcmVjb3JkX2J5dGVzGAggASgNEgsKA2xvZxgKIAEoCRIoCgtjb25zaXN0ZW5jeRgLIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFgoOYWxsX3BhcnRpdGlvbnMYGCABKAgakwEKBUJvdW5kEikKBGVkZ2UYASABKA4yGS5sb2cudjEuV29ya1NldHRpbmdzLkVkZ2VIABIQCgZvZmZzZXQYAiABKARIABIWCgx0aW1lc3RhbXBfbXMYAyABKANIABIvCgdvZmZzZXRzGAQgASgLMhwubG9nLnYxLldvcmtTZXR0aW5ncy5PZmZzZXRzSABCBAoCYXQiUQoFRmllbGQSFQoRRklFTERfVU5TUEVDSUZJRUQQABINCglGSUVMRF9LRVkQARIPCgtGSUVMRF9WQUxVRRACEhEKDUZJRUxEX0hFQURFUlMQAyKmAgoOU2VhcmNoUmVzcG9uc2USJAoHcmVjb3JkcxgBIAMoCzITLmxvZy52MS5Gb3VuZFJlY29yZBIMCgRmcm9tGAIgAygEEgoKAnRvGAMgAygEEgsKA2VuZBgEIAMoBBIQCghzZWFyY2hlZBgFIAEoBBIRCglyZW1haW5pbmcYBiABKAQSDwoHZGVsZXRlZBgHIAEoBBIwCgpzdG9wcGVkX2J5GAggASgOMhwubG9nLnYxLlNlYXJjaFJlc3BvbnNlLkxpbWl0EhMKC3RvcGljX2Vwb2NoGBQgASgEIkoKBUxpbWl0Eg4KCkxJTUlUX05PTkUQABIQCgxMSU1JVF9BTlNXRVIQARIPCgtMSU1JVF9CWVRFUxACEg4KCkxJTUlUX1RJTUUQAyJxCgtGb3VuZFJlY29yZBIeCgZyZWNvcmQYASABKAsyDi5sb2cudjEuUmVjb3JkEhEKCXBhcnRpdGlvbhgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEgsKA2N1dBgEIAEoCBIOCgZlcmFzZWQYBSABKAgqKgoLQ29uc2lzdGVuY3kSCQoFU1RBTEUQABIQCgxMSU5FQVJJWkFCTEUQASoeCgRSb2xlEgkKBVZPVEVSEAASCwoHTEVBUk5FUhABMtYHCgNMb2cSPAoHUHJvZHVjZRIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdBoXLmxvZy52MS5Qcm9kdWNlUmVzcG9uc2UiABI8CgdDb25zdW1lEhYubG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhcubG9nLnYxLkNvbnN1bWVSZXNwb25zZSIAEkQKDUNvbnN1bWVTdHJlYW0SFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaFy5sb2cudjEuQ29uc3VtZVJlc3BvbnNlIgAwARJGCg1Qcm9kdWNlU3RyZWFtEhYubG9nLnYxLlByb2R1Y2VSZXF1ZXN0GhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZSIAKAEwARJFCgpHZXRTZXJ2ZXJzEhkubG9nLnYxLkdldFNlcnZlcnNSZXF1ZXN0GhoubG9nLnYxLkdldFNlcnZlcnNSZXNwb25zZSIAElEKDlByb2R1Y2VCYXRjaGVzEhsubG9nLnYxLlByb2R1Y2VCYXRjaFJlcXVlc3QaHC5sb2cudjEuUHJvZHVjZUJhdGNoUmVzcG9uc2UiACgBMAESSgoOQ29uc3VtZUJhdGNoZXMSFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaHC5sb2cudjEuQ29uc3VtZUJhdGNoUmVzcG9uc2UiADABElEKDkNyZWF0ZVByb2R1Y2VyEh0ubG9nLnYxLkNyZWF0ZVByb2R1Y2VyUmVxdWVzdBoeLmxvZy52MS5DcmVhdGVQcm9kdWNlclJlc3BvbnNlIgASRQoKR2V0T2Zmc2V0cxIZLmxvZy52MS5HZXRPZmZzZXRzUmVxdWVzdBoaLmxvZy52MS5HZXRPZmZzZXRzUmVzcG9uc2UiABJHCg1Qcm9kdWNlR3JvdXBzEhQubG9nLnYxLlByb2R1Y2VHcm91cBoaLmxvZy52MS5Qcm9kdWNlR3JvdXBSZXN1bHQiACgBMAESRQoKUHJvZHVjZUFsbBIZLmxvZy52MS5Qcm9kdWNlQWxsUmVxdWVzdBoaLmxvZy52MS5Qcm9kdWNlQWxsUmVzcG9uc2UiABJFCgpMaXN0VG9waWNzEhkubG9nLnYxLkxpc3RUb3BpY3NSZXF1ZXN0GhoubG9nLnYxLkxpc3RUb3BpY3NSZXNwb25zZSIAEjMKBFdvcmsSEy5sb2cudjEuV29ya1JlcXVlc3QaFC5sb2cudjEuV29ya1Jlc3BvbnNlIgASOQoGU2VhcmNoEhUubG9nLnYxLlNlYXJjaFJlcXVlc3QaFi5sb2cudjEuU2VhcmNoUmVzcG9uc2UiAGIGcHJvdG8z");
 
 /**
  * @generated from message log.v1.Header
@@ -1449,6 +1449,334 @@ export const WorkRefusalSchema: GenMessage<WorkRefusal> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 32);
 
 /**
+ * @generated from message log.v1.SearchRequest
+ */
+export type SearchRequest = Message<"log.v1.SearchRequest"> & {
+  /**
+   * Records must contain this text of at most 256 bytes. Empty: all records are found.
+   *
+   * @generated from field: string text = 1;
+   */
+  text: string;
+
+  /**
+   * @generated from field: bool ignore_case = 2;
+   */
+  ignoreCase: boolean;
+
+  /**
+   * Where the text is looked for. Empty: in all of them.
+   *
+   * @generated from field: repeated log.v1.SearchRequest.Field fields = 3;
+   */
+  fields: SearchRequest_Field[];
+
+  /**
+   * The first record of the range, and the first one after it. Defaults: the start and the end.
+   *
+   * @generated from field: log.v1.SearchRequest.Bound from = 4;
+   */
+  from?: SearchRequest_Bound | undefined;
+
+  /**
+   * @generated from field: log.v1.SearchRequest.Bound to = 5;
+   */
+  to?: SearchRequest_Bound | undefined;
+
+  /**
+   * Go from the end of the range to its start.
+   *
+   * @generated from field: bool newest_first = 6;
+   */
+  newestFirst: boolean;
+
+  /**
+   * 0, or more than 1,000, means 1,000.
+   *
+   * @generated from field: uint32 max_records = 7;
+   */
+  maxRecords: number;
+
+  /**
+   * Larger records are cut to about this size. 0 means the maximum, 1 MiB.
+   *
+   * @generated from field: uint32 max_record_bytes = 8;
+   */
+  maxRecordBytes: number;
+
+  /**
+   * @generated from field: string log = 10;
+   */
+  log: string;
+
+  /**
+   * @generated from field: log.v1.Consistency consistency = 11;
+   */
+  consistency: Consistency;
+
+  /**
+   * @generated from field: uint32 partition = 20;
+   */
+  partition: number;
+
+  /**
+   * @generated from field: uint64 topic_epoch = 22;
+   */
+  topicEpoch: bigint;
+
+  /**
+   * Instead of `partition`.
+   *
+   * @generated from field: bool all_partitions = 24;
+   */
+  allPartitions: boolean;
+};
+
+/**
+ * Describes the message log.v1.SearchRequest.
+ * Use `create(SearchRequestSchema)` to create a new message.
+ */
+export const SearchRequestSchema: GenMessage<SearchRequest> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 33);
+
+/**
+ * A place in each searched partition.
+ *
+ * @generated from message log.v1.SearchRequest.Bound
+ */
+export type SearchRequest_Bound = Message<"log.v1.SearchRequest.Bound"> & {
+  /**
+   * @generated from oneof log.v1.SearchRequest.Bound.at
+   */
+  at: {
+    /**
+     * @generated from field: log.v1.WorkSettings.Edge edge = 1;
+     */
+    value: WorkSettings_Edge;
+    case: "edge";
+  } | {
+    /**
+     * @generated from field: uint64 offset = 2;
+     */
+    value: bigint;
+    case: "offset";
+  } | {
+    /**
+     * The first record appended at or after this time.
+     *
+     * @generated from field: int64 timestamp_ms = 3;
+     */
+    value: bigint;
+    case: "timestampMs";
+  } | {
+    /**
+     * For partitions beyond the list, the place is their start.
+     *
+     * @generated from field: log.v1.WorkSettings.Offsets offsets = 4;
+     */
+    value: WorkSettings_Offsets;
+    case: "offsets";
+  } | { case: undefined; value?: undefined };
+};
+
+/**
+ * Describes the message log.v1.SearchRequest.Bound.
+ * Use `create(SearchRequest_BoundSchema)` to create a new message.
+ */
+export const SearchRequest_BoundSchema: GenMessage<SearchRequest_Bound> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 33, 0);
+
+/**
+ * @generated from enum log.v1.SearchRequest.Field
+ */
+export const SearchRequest_Field = {
+  /**
+   * Refused.
+   *
+   * @generated from enum value: FIELD_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * @generated from enum value: FIELD_KEY = 1;
+   */
+  KEY: 1,
+
+  /**
+   * @generated from enum value: FIELD_VALUE = 2;
+   */
+  VALUE: 2,
+
+  /**
+   * Their names and values.
+   *
+   * @generated from enum value: FIELD_HEADERS = 3;
+   */
+  HEADERS: 3,
+} as const;
+
+/**
+ * @generated from enum log.v1.SearchRequest.Field
+ */
+export type SearchRequest_Field = (typeof SearchRequest_Field)[keyof typeof SearchRequest_Field] | UnknownEnum;
+
+/**
+ * Describes the enum log.v1.SearchRequest.Field.
+ */
+export const SearchRequest_FieldSchema: GenEnum<SearchRequest_Field> = /*@__PURE__*/
+  enumDesc(file_log_v1_log, 33, 0);
+
+/**
+ * Lists have one offset for each searched partition.
+ *
+ * @generated from message log.v1.SearchResponse
+ */
+export type SearchResponse = Message<"log.v1.SearchResponse"> & {
+  /**
+   * In the order of their partition; partitions are merged by the times of the records.
+   *
+   * @generated from field: repeated log.v1.FoundRecord records = 1;
+   */
+  records: FoundRecord[];
+
+  /**
+   * The part of the range that is not searched yet. Send both, and `topic_epoch`, to continue.
+   *
+   * @generated from field: repeated uint64 from = 2;
+   */
+  from: bigint[];
+
+  /**
+   * @generated from field: repeated uint64 to = 3;
+   */
+  to: bigint[];
+
+  /**
+   * The end of the requested range. Send it as `from` to get later records.
+   *
+   * @generated from field: repeated uint64 end = 4;
+   */
+  end: bigint[];
+
+  /**
+   * The number of offsets that this answer covers, and of those that are not searched yet.
+   *
+   * @generated from field: uint64 searched = 5;
+   */
+  searched: bigint;
+
+  /**
+   * @generated from field: uint64 remaining = 6;
+   */
+  remaining: bigint;
+
+  /**
+   * Offsets of the range whose records were deleted before the search reached them.
+   *
+   * @generated from field: uint64 deleted = 7;
+   */
+  deleted: bigint;
+
+  /**
+   * @generated from field: log.v1.SearchResponse.Limit stopped_by = 8;
+   */
+  stoppedBy: SearchResponse_Limit;
+
+  /**
+   * @generated from field: uint64 topic_epoch = 20;
+   */
+  topicEpoch: bigint;
+};
+
+/**
+ * Describes the message log.v1.SearchResponse.
+ * Use `create(SearchResponseSchema)` to create a new message.
+ */
+export const SearchResponseSchema: GenMessage<SearchResponse> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 34);
+
+/**
+ * @generated from enum log.v1.SearchResponse.Limit
+ */
+export const SearchResponse_Limit = {
+  /**
+   * The range is searched completely.
+   *
+   * @generated from enum value: LIMIT_NONE = 0;
+   */
+  NONE: 0,
+
+  /**
+   * The number or the size of the records in the answer.
+   *
+   * @generated from enum value: LIMIT_ANSWER = 1;
+   */
+  ANSWER: 1,
+
+  /**
+   * @generated from enum value: LIMIT_BYTES = 2;
+   */
+  BYTES: 2,
+
+  /**
+   * @generated from enum value: LIMIT_TIME = 3;
+   */
+  TIME: 3,
+} as const;
+
+/**
+ * @generated from enum log.v1.SearchResponse.Limit
+ */
+export type SearchResponse_Limit = (typeof SearchResponse_Limit)[keyof typeof SearchResponse_Limit] | UnknownEnum;
+
+/**
+ * Describes the enum log.v1.SearchResponse.Limit.
+ */
+export const SearchResponse_LimitSchema: GenEnum<SearchResponse_Limit> = /*@__PURE__*/
+  enumDesc(file_log_v1_log, 34, 0);
+
+/**
+ * @generated from message log.v1.FoundRecord
+ */
+export type FoundRecord = Message<"log.v1.FoundRecord"> & {
+  /**
+   * @generated from field: log.v1.Record record = 1;
+   */
+  record?: Record | undefined;
+
+  /**
+   * @generated from field: uint32 partition = 2;
+   */
+  partition: number;
+
+  /**
+   * The size of key, value and headers in the log.
+   *
+   * @generated from field: uint64 size_bytes = 3;
+   */
+  sizeBytes: bigint;
+
+  /**
+   * Key and value may lack their ends, and headers may be missing.
+   *
+   * @generated from field: bool cut = 4;
+   */
+  cut: boolean;
+
+  /**
+   * @generated from field: bool erased = 5;
+   */
+  erased: boolean;
+};
+
+/**
+ * Describes the message log.v1.FoundRecord.
+ * Use `create(FoundRecordSchema)` to create a new message.
+ */
+export const FoundRecordSchema: GenMessage<FoundRecord> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 35);
+
+/**
  * @generated from enum log.v1.Consistency
  */
 export const Consistency = {
@@ -1643,6 +1971,16 @@ export const Log: GenService<{
     methodKind: "unary";
     input: typeof WorkRequestSchema;
     output: typeof WorkResponseSchema;
+  },
+  /**
+   * One page of a search for a text, or of the newest records, in one partition or in all.
+   *
+   * @generated from rpc log.v1.Log.Search
+   */
+  search: {
+    methodKind: "unary";
+    input: typeof SearchRequestSchema;
+    output: typeof SearchResponseSchema;
   },
 }> = /*@__PURE__*/
   serviceDesc(file_log_v1_log, 0);

@@ -1,0 +1,196 @@
+/** Searches in records: what a server is asked, and the loop of both clients. */
+import { ProglogError } from "../errors.ts";
+import { unknownOptions } from "../input/unknown-options.ts";
+import * as limits from "../limits.ts";
+import { utf8Length } from "../utf8.ts";
+import { withFields } from "../with-fields.ts";
+import type { DecodedRecord } from "./batch-read.ts";
+
+export type SearchField = "key" | "value" | "headers";
+export const SEARCH_FIELDS: readonly SearchField[] = ["key", "value", "headers"];
+
+/**
+ * A place in each searched partition: its start, its end, an offset, the first record appended at or
+ * after a time, or a list with one offset for each. For partitions beyond a list, it is their start.
+ */
+export type SearchBound = "start" | "end" | number | Date | readonly number[];
+
+/** The limit at which a server has ended a page. `answer`: the number or size of its records. */
+export type SearchLimit = "answer" | "bytes" | "time";
+
+export interface SearchQuery {
+  /** Records must contain this text. Empty: all records are found. */
+  readonly text: string;
+  readonly ignoreCase: boolean;
+  /** Where the text is looked for. `headers` are their names and values. Default: all. */
+  readonly fields: readonly SearchField[];
+  /** The first record of the range. Default: `start`. */
+  readonly from: SearchBound;
+  /** The first record after the range. Default: `end`. */
+  readonly to: SearchBound;
+  /** Go from the end of the range to its start. */
+  readonly newestFirst: boolean;
+  /** The most records to find. */
+  readonly limit: number;
+  /** Larger records are cut to about this size. Default and maximum: 1 MiB. */
+  readonly recordBytesMax: number;
+}
+
+/** One request of a search. */
+export interface SearchRequest extends SearchQuery {
+  /** The topic's name; empty: `default`. */
+  readonly log: string;
+  readonly partition: number | "all";
+  readonly topicEpoch: number | undefined;
+  readonly linearizable: boolean;
+}
+
+/** What a search tells about a record, besides its content. */
+export interface FoundFacts {
+  readonly partition: number;
+  /** The size of key, value and headers in the log. */
+  readonly sizeBytes: number;
+  /** Key and value may lack their ends, and headers may be missing. Read the offset for all of it. */
+  readonly isCut: boolean;
+  readonly isErased: boolean;
+}
+
+export interface FoundRecord extends DecodedRecord, FoundFacts {
+  readonly term: number;
+}
+
+/** The answer to one request. Lists have an offset for each searched partition. */
+export interface SearchPage<Found = FoundRecord> {
+  /** In the order of their partition; partitions are merged by the times of the records. */
+  readonly records: readonly Found[];
+  /** The part of the range that is not searched yet. Pass both to continue. */
+  readonly from: readonly number[];
+  readonly to: readonly number[];
+  /** The end of the requested range. Pass it as `from` to get later records. */
+  readonly end: readonly number[];
+  /** The number of offsets that this page covers, and of those that are not searched yet. */
+  readonly searched: number;
+  readonly remaining: number;
+  /** Offsets of the range whose records were deleted before the search reached them. */
+  readonly deleted: number;
+  /** Undefined if nothing remains. */
+  readonly stoppedBy: SearchLimit | undefined;
+  readonly topicEpoch: number | undefined;
+}
+
+type Optional<T> = { readonly [Name in keyof T]?: T[Name] | undefined };
+
+export interface SearchOptions extends Optional<SearchQuery> {
+  /** Continue with new records. Not with `to` or `newestFirst`. */
+  readonly follow?: boolean | undefined;
+  /** `stale`: search what one server has, without asking the leader. Default: `linearizable`. */
+  readonly consistency?: "stale" | "linearizable" | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+const OPTIONS: Readonly<Record<keyof SearchOptions, true>> = {
+  text: true,
+  ignoreCase: true,
+  fields: true,
+  from: true,
+  to: true,
+  newestFirst: true,
+  limit: true,
+  recordBytesMax: true,
+  follow: true,
+  consistency: true,
+  signal: true,
+};
+
+/** Fills in the defaults. Throws `INVALID_ARGUMENT`, also for values of a wrong type. */
+export function searchQueryOf(given: Optional<SearchQuery>): SearchQuery {
+  const { text = "", ignoreCase = false, fields = SEARCH_FIELDS, newestFirst = false } = given;
+  const { from = "start", to = "end", limit = Infinity } = given;
+  const { recordBytesMax = limits.recordBytesMax } = given;
+  if (typeof text !== "string" || utf8Length(text) > limits.searchTextBytesMax) {
+    throw invalid(`"text" must be a string of at most ${limits.searchTextBytesMax} bytes`);
+  }
+  if (/\p{Surrogate}/u.test(text)) {
+    throw invalid('"text" has an unpaired surrogate: it was cut within a character');
+  }
+  if (typeof ignoreCase !== "boolean" || typeof newestFirst !== "boolean") {
+    throw invalid("the options for case and for order must be true or false");
+  }
+  if (!isListOf(fields, (one) => SEARCH_FIELDS.includes(one as SearchField), 3)) {
+    throw invalid(`"fields" must be a list with some of ${SEARCH_FIELDS.join(", ")}`);
+  }
+  if (limit !== Infinity && !(isOffset(limit) && limit > 0)) {
+    throw invalid('"limit" must be a whole number from 1 on');
+  }
+  if (!isOffset(recordBytesMax) || recordBytesMax < 1 || recordBytesMax > limits.recordBytesMax) {
+    throw invalid(`records can be cut to a size from 1 to ${limits.recordBytesMax} bytes`);
+  }
+  checkBound(from, "from");
+  checkBound(to, "to");
+  return { text, ignoreCase, fields, from, to, newestFirst, limit, recordBytesMax };
+}
+
+function checkBound(bound: unknown, name: string): void {
+  if (bound === "start" || bound === "end" || isOffset(bound)) return;
+  if (bound instanceof Date && !Number.isNaN(bound.getTime())) return;
+  if (isListOf(bound, isOffset, limits.topicPartitionsMax)) return;
+  throw invalid(
+    `"${name}" must be start, end, an offset, a time, or a list with an offset for each partition`,
+  );
+}
+
+function isListOf(list: unknown, fits: (item: unknown) => boolean, lengthMax: number): boolean {
+  return Array.isArray(list) && list.length > 0 && list.length <= lengthMax && list.every(fits);
+}
+
+function isOffset(value: unknown): boolean {
+  return Number.isSafeInteger(value) && (value as number) >= 0;
+}
+
+function invalid(message: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", message);
+}
+
+/** What a client provides to `searchPages`. Both end when the signal of the options is aborted. */
+export interface SearchPorts<Found> {
+  ask(request: SearchRequest): Promise<SearchPage<Found>>;
+  pause(ms: number): Promise<void>;
+}
+
+/** Asks for one page after the other. Nothing runs on the server between two pages. */
+export async function* searchPages<Found>(
+  ports: SearchPorts<Found>,
+  target: Pick<SearchRequest, "log" | "partition">,
+  options: SearchOptions,
+): AsyncGenerator<SearchPage<Found>, void, undefined> {
+  // With a misspelled option, the search would find other records.
+  const problem = unknownOptions("search()", options, OPTIONS);
+  if (problem !== undefined) throw invalid(problem);
+  const query = searchQueryOf(options);
+  const { follow = false, consistency } = options;
+  if (follow && (query.newestFirst || options.to !== undefined)) {
+    throw invalid('a search with "follow" has no end: leave out "to" and "newestFirst"');
+  }
+  let request: SearchRequest = {
+    ...query,
+    ...target,
+    topicEpoch: undefined,
+    linearizable: consistency !== "stale",
+  };
+  for (;;) {
+    const page = await ports.ask(request).catch(explainOldServer);
+    yield page;
+    const limit = request.limit - page.records.length;
+    if (limit <= 0 || (page.remaining === 0 && !follow)) return;
+    if (page.remaining === 0) await ports.pause(limits.searchFollowIntervalMs);
+    const { from, topicEpoch } = page;
+    const to = follow ? "end" : page.to;
+    request = withFields(request, { from, to, limit, topicEpoch, linearizable: false });
+  }
+}
+
+function explainOldServer(cause: unknown): never {
+  if (!(cause instanceof ProglogError) || cause.code !== "UNKNOWN_METHOD") throw cause;
+  const message = "the server cannot search, because it is older than version 0.3.0: upgrade it";
+  throw new ProglogError("UNKNOWN_METHOD", message, { cause });
+}

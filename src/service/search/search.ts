@@ -1,0 +1,121 @@
+/**
+ * Searches the records of one partition or of all, for HTTP and gRPC. A request is answered with one
+ * page, within limits of bytes and time, and with the range that remains. The server keeps no state
+ * between pages, so any server can continue.
+ */
+import { ALL_PARTITIONS, offsetOutOfRange, ProglogError, topicEpochOf } from "../../base/index.ts";
+import type { SearchBound, SearchPage, SearchRequest } from "../../base/index.ts";
+import * as limits from "../limits.ts";
+import type { Holding } from "../memory/meter.ts";
+import type { Tails } from "../tails/tails.ts";
+import { tailsOf } from "../targets.ts";
+import { offsetsSince } from "../topics.ts";
+import type { PartitionReader } from "../topics.ts";
+import { findPartitions, inPartition } from "../whole-topic.ts";
+import { Lane } from "./lane.ts";
+import { Scan } from "./scan.ts";
+
+export interface SearchCaller {
+  /** Empty if it is not known. */
+  readonly subject: string;
+  readonly signal: AbortSignal;
+  readonly holding: Pick<Holding, "hold"> | undefined;
+}
+
+/** One read, a small batch after decompression, the answer, and the matches of one batch. */
+const SCAN_MEMORY_BYTES =
+  limits.readChunkBytes +
+  limits.batchBytesMax +
+  limits.smallInflatedBytesMax +
+  2 * (limits.searchAnswerBytesMax + limits.recordBytesMax);
+
+/** The caller checks the permission, and the request with `searchQueryOf`. */
+export async function searchRecords(
+  tails: Tails,
+  request: SearchRequest,
+  { subject, signal, holding }: SearchCaller,
+): Promise<SearchPage> {
+  const partitions = await partitionsOf(tails, request, signal);
+  const isAhead = (log: PartitionReader, at: number): boolean =>
+    [request.from, request.to].some((bound) => (offsetIn(bound, at) ?? 0) > log.highWatermark);
+  // The offsets may be from a server that has more records.
+  if (partitions.some(isAhead)) await tails.topics.readBarrier(signal);
+  return tails.searches.run(subject, async () => {
+    signal.throwIfAborted();
+    holding?.hold(SCAN_MEMORY_BYTES);
+    try {
+      const lanes: Lane[] = [];
+      for (const log of partitions) lanes.push(await laneOf(log, lanes.length, request, signal));
+      const { clock, large } = tails;
+      return await pageOf(new Scan({ clock, large, signal, holding }, request, lanes), lanes);
+    } finally {
+      holding?.hold(-SCAN_MEMORY_BYTES);
+    }
+  });
+}
+
+async function pageOf(scan: Scan, lanes: readonly Lane[]): Promise<SearchPage> {
+  const sum = (of: (lane: Lane) => number): number =>
+    lanes.reduce((total, lane) => total + of(lane), 0);
+  const end = lanes.map(({ to }) => to);
+  const total = sum((lane) => lane.to - lane.from + lane.deleted);
+  const limit = await scan.run();
+  const remaining = sum(({ from, to }) => to - from);
+  const deleted = sum((lane) => lane.deleted);
+  return {
+    records: scan.records,
+    from: lanes.map(({ from }) => from),
+    to: lanes.map(({ to }) => to),
+    end,
+    searched: total - remaining - deleted,
+    remaining,
+    deleted,
+    stoppedBy: remaining === 0 ? undefined : limit,
+    topicEpoch: topicEpochOf((lanes[0] as Lane).log.topicId),
+  };
+}
+
+async function partitionsOf(
+  tails: Tails,
+  { log, partition, topicEpoch, linearizable, from, to }: SearchRequest,
+  signal: AbortSignal,
+): Promise<PartitionReader[]> {
+  const count = Math.max(...[from, to].map((bound) => (isList(bound) ? bound.length : 1)));
+  if (partition === ALL_PARTITIONS) {
+    return findPartitions(tails, { log, partition: count - 1, topicEpoch, linearizable }, signal);
+  }
+  if (count > 1) {
+    const message = `a search in one partition takes one offset, not ${count}: search all partitions`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  const target = { log, partition, topicEpoch, linearizable };
+  return [(await tailsOf(tails, target, undefined, () => signal)).log];
+}
+
+async function laneOf(
+  log: PartitionReader,
+  at: number,
+  request: SearchRequest,
+  signal: AbortSignal,
+): Promise<Lane> {
+  const resolve = async (bound: SearchBound): Promise<number> => {
+    if (bound === "end") return log.highWatermark;
+    if (!(bound instanceof Date)) return offsetIn(bound, at) ?? log.lowestOffset;
+    const { atTimestamp, next } = await offsetsSince(log, bound.getTime(), signal);
+    return atTimestamp ?? next;
+  };
+  const from = await resolve(request.from);
+  if (from > log.highWatermark) throw inPartition(offsetOutOfRange(from, log), log.partition);
+  const to = Math.min(await resolve(request.to), log.highWatermark);
+  return new Lane(log, from, Math.max(from, to), request.newestFirst);
+}
+
+/** The offset that a bound names for the searched partition with this index. */
+function offsetIn(bound: SearchBound, at: number): number | undefined {
+  if (typeof bound === "number") return bound;
+  return isList(bound) ? bound[at] : undefined;
+}
+
+function isList(bound: SearchBound): bound is readonly number[] {
+  return Array.isArray(bound);
+}
