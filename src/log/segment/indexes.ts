@@ -10,6 +10,8 @@ export class Indexes {
   readonly times: TimeIndex;
   #parts: PartsIndex | undefined;
   #lastPosition = Number.NEGATIVE_INFINITY;
+  /** The position of the last entry, with a row or without. */
+  #framePosition = Number.NEGATIVE_INFINITY;
   #lastIndex = 0;
   #lastTerm: number;
 
@@ -73,11 +75,13 @@ export class Indexes {
   /** Adds an entry at its position. Entries must be added in order. */
   note(entry: Entry, position: number): void {
     this.parts?.note(entry, position);
+    // A read begins at a frame, so a row cannot name a later entry of a run of emptied ones.
+    if (position === this.#framePosition) return;
+    this.#framePosition = position;
     // Emptied entries are stored together, thousands in a few KiB.
     const isNear =
       position - this.#lastPosition < limits.indexIntervalBytes &&
-      (entry.index - this.#lastIndex < limits.indexIntervalEntries ||
-        position === this.#lastPosition);
+      entry.index - this.#lastIndex < limits.indexIntervalEntries;
     if (isNear && entry.term === this.#lastTerm) return;
     this.#lastPosition = position;
     this.#lastIndex = entry.index;
@@ -98,6 +102,7 @@ export class Indexes {
   #rememberLast(): void {
     const last = this.offsets.row(this.offsets.rows - 1);
     this.#lastPosition = last?.position ?? Number.NEGATIVE_INFINITY;
+    this.#framePosition = this.#lastPosition;
     this.#lastIndex = last?.index ?? 0;
     this.#lastTerm = last?.term ?? this.#lastTerm;
   }
