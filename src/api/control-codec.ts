@@ -348,14 +348,18 @@ function decodeStatus(bytes: Uint8Array): ClusterStatus {
   };
 }
 
-/** In the order of `ArchiveState`, which begins with 1. */
-const ARCHIVE_STATES = ["standby", "archiving", "retrying", "stopped"] as const;
+const ARCHIVE_STATES = {
+  standby: "STANDBY",
+  archiving: "ARCHIVING",
+  retrying: "RETRYING",
+  stopped: "STOPPED",
+} as const;
 
 function archiveToWire(archive: ArchiveStatus): MessageInitShape<typeof wire.ArchiveSchema> {
   const { location, state, archivedIndex, lagMs, problem } = archive;
   return {
     location,
-    state: ARCHIVE_STATES.indexOf(state) + 1,
+    state: wire.ArchiveState[ARCHIVE_STATES[state]],
     archivedIndex: BigInt(archivedIndex),
     ...(lagMs !== null && { lagMs: BigInt(Math.max(0, Math.floor(lagMs))) }),
     problem: problem ?? "",
@@ -363,10 +367,12 @@ function archiveToWire(archive: ArchiveStatus): MessageInitShape<typeof wire.Arc
 }
 
 function archiveFromWire(archive: wire.Archive): ArchiveStatus {
+  const states = Object.keys(ARCHIVE_STATES) as ArchiveStatus["state"][];
   return {
     location: archive.location,
     // A state of a later version must not look healthy.
-    state: ARCHIVE_STATES[archive.state - 1] ?? "stopped",
+    state:
+      states.find((each) => wire.ArchiveState[ARCHIVE_STATES[each]] === archive.state) ?? "stopped",
     archivedIndex: safe(archive.archivedIndex, "archived_index"),
     lagMs: optional(archive.lagMs, "lag_ms") ?? null,
     problem: archive.problem || null,

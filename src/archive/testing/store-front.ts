@@ -1,0 +1,80 @@
+import { once } from "node:events";
+import { Agent, createServer, request } from "node:http";
+import type { IncomingMessage, Server, ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
+import { buffer } from "node:stream/consumers";
+import { setTimeout as sleep } from "node:timers/promises";
+
+/** Delivers an intercepted request to the store, and discards the answer. */
+export type Deliver = () => Promise<void>;
+
+/** Returns a function to intercept the request: its sender gets no answer, and is cut when that has ended. */
+export type Interceptor = (
+  method: string,
+  url: string,
+) => ((deliver: Deliver) => Promise<unknown>) | undefined;
+
+/** An HTTP proxy on loopback in front of an S3 server, which delays or intercepts requests. */
+export class StoreFront implements AsyncDisposable {
+  /** Added to each request, like the distance to a cloud. */
+  delayMs = 0;
+  intercept: Interceptor | undefined;
+  requests = 0;
+  readonly #store: string;
+  readonly #server: Server = createServer((from, to) => {
+    this.#take(from, to).catch(() => to.destroy());
+  });
+  readonly #agent = new Agent({ keepAlive: true });
+
+  private constructor(store: string) {
+    this.#store = store;
+  }
+
+  /** `store`: the URL of the S3 server. */
+  static async start(store: string): Promise<StoreFront> {
+    const front = new StoreFront(store);
+    await once(front.#server.listen(0, "127.0.0.1"), "listening");
+    return front;
+  }
+
+  get endpoint(): string {
+    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    const closed = once(this.#server.close(), "close");
+    this.#server.closeAllConnections();
+    this.#agent.destroy();
+    await closed;
+  }
+
+  async #take(from: IncomingMessage, to: ServerResponse): Promise<void> {
+    this.requests++;
+    // The header `Host` stays, because the signature covers it.
+    const { method = "", url: path = "", headers } = from;
+    const options = { method, path, headers, agent: this.#agent };
+    const handle = this.intercept?.(method, path);
+    if (handle !== undefined) {
+      const body = await buffer(from);
+      await handle(async () => {
+        const [answer] = (await once(request(this.#store, options).end(body), "response")) as [
+          IncomingMessage,
+        ];
+        await buffer(answer);
+      });
+      to.destroy();
+      return;
+    }
+    if (this.delayMs > 0) await sleep(this.delayMs);
+    if (to.destroyed) return;
+    const sent = request(this.#store, options, (answer) => {
+      answer.on("error", () => to.destroy());
+      answer.pipe(to.writeHead(answer.statusCode ?? 502, answer.headers));
+    });
+    sent.on("error", () => to.destroy());
+    to.on("close", () => {
+      if (!to.writableFinished) sent.destroy();
+    });
+    from.pipe(sent);
+  }
+}
