@@ -1,0 +1,108 @@
+/** Backs up the data directories of all releases, and restores the archive of each version. */
+import assert from "node:assert/strict";
+import { cpSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import type { TestContext } from "node:test";
+import { restoreDataDirectory } from "../../src/agent/archive/restore.ts";
+import { openDataLog } from "../../src/agent/data-log.ts";
+import { startAgent } from "../../src/agent/index.ts";
+import type { Agent } from "../../src/agent/index.ts";
+import { logSource, openStore, runBackup, verifyArchive } from "../../src/archive/index.ts";
+import type { ObjectStore } from "../../src/archive/index.ts";
+import { MemoryStore } from "../../src/archive/testing/memory-store.ts";
+import { connect } from "../../src/client/index.ts";
+import { ProducerTable } from "../../src/replica/index.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+import { makeFolder } from "../support/program.ts";
+import { root } from "../support/root.ts";
+import { produceStamped, storedState } from "../support/stored-state.ts";
+import type { StoredFixture } from "../support/stored-state.ts";
+
+const FIXTURES = join(root, "test", "fixtures");
+
+function copyOf(t: TestContext, ...names: string[]): string {
+  const copy = join(makeFolder(t), "copy");
+  cpSync(join(FIXTURES, ...names), copy, { recursive: true });
+  return copy;
+}
+
+/** The first half of a topic's UUID comes from the cluster id, which a restore changes. */
+function withoutClusterId(json: string): unknown {
+  return JSON.parse(json.replaceAll(/"id":"[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-/g, '"id":"'));
+}
+
+function expectedOf(fixture: string): unknown {
+  return withoutClusterId(readFileSync(join(FIXTURES, fixture, "expected.json"), "utf8"));
+}
+
+function start(dataDir: string): Promise<Agent> {
+  return startAgent({ dataDir, rpcPort: 0, bindAddr: "127.0.0.1:0", kafkaPort: "auto" });
+}
+
+async function startRestored(t: TestContext, store: ObjectStore): Promise<Agent> {
+  const dataDir = join(makeFolder(t), "restored");
+  await verifyArchive({ store });
+  await restoreDataDirectory({ store, dataDir });
+  return start(dataDir);
+}
+
+async function stateOf({ rpcAddress, kafkaAddress = "" }: Agent): Promise<unknown> {
+  return withoutClusterId(JSON.stringify(await storedState(rpcAddress, kafkaAddress)));
+}
+
+async function backUp(dataDir: string): Promise<MemoryStore> {
+  const names = { nodeName: "", clusterName: "" };
+  const sizes = { segmentBytes: 4_096, scrubBytesPerSecond: 0 };
+  await using data = await openDataLog({ ...names, ...sizes, dataDir, fsync: "always" });
+  const { log, directory } = data;
+  log.setCommitIndex(log.lastIndex);
+  const source = logSource(log, {
+    clusterId: () => directory.meta.clusterId,
+    barrier: () => Promise.resolve(),
+    newState: () => new ProducerTable(),
+  });
+  const store = new MemoryStore();
+  await runBackup({ store, source });
+  return store;
+}
+
+/** The last batch of each producer is known as a repetition. */
+async function assertProducers({ kafkaAddress = "" }: Agent): Promise<void> {
+  const { batches } = (expectedOf("release-0.2.0") as { killed: StoredFixture }).killed;
+  using kafka = await KafkaClient.open(kafkaAddress);
+  for (const batch of batches) {
+    const answer = await produceStamped(kafka, batch);
+    assert.deepEqual(answer, { errorCode: 0, baseOffset: batch.offset });
+  }
+}
+
+test("a backup of a directory of release 0.1.0 restores whole", async (t) => {
+  const dataDir = copyOf(t, "format-1", "killed");
+  await using restored = await startRestored(t, await backUp(dataDir));
+  await using original = await start(dataDir);
+  assert.ok(restored.commitLog.highWatermark > restored.commitLog.lowestOffset);
+  assert.deepEqual(await stateOf(restored), await stateOf(original));
+});
+
+test("a backup of a directory of release 0.2.0 restores whole", async (t) => {
+  const store = await backUp(copyOf(t, "release-0.2.0", "killed"));
+  await using server = await startRestored(t, store);
+  const { state } = (expectedOf("release-0.2.0") as { killed: StoredFixture }).killed;
+  assert.deepEqual(await stateOf(server), state);
+  await assertProducers(server);
+});
+
+test("an archive of version 1 restores whole, and its consumer and producers continue", async (t) => {
+  const archive = copyOf(t, "archive-1", "archive");
+  const packs = readdirSync(join(archive, "packs"));
+  assert.ok(packs.some((name) => readFileSync(join(archive, "packs", name)).includes("person 5")));
+  await using server = await startRestored(t, openStore(archive, { env: {} }));
+  assert.deepEqual(await stateOf(server), expectedOf("archive-1"));
+  await assertProducers(server);
+  await using client = connect(server.rpcAddress);
+  const left: string[] = [];
+  const consumer = client.topic("jobs").consumer("workers", { follow: false });
+  await consumer.run((record) => void left.push(record.text()));
+  assert.deepEqual(left.sort(), ["four", "three"]);
+});
