@@ -27,6 +27,7 @@ x-environment: &environment
   # A server has one address for Kafka clients. Here it is the published one, so they run on this machine.
   PROGLOG_KAFKA_PORT: "9092"
   PROGLOG_KAFKA_CREATE_TOPICS: "true"
+  PROGLOG_CONSOLE: "true"
   PROGLOG_BOOTSTRAP_EXPECT: "3"
   PROGLOG_START_JOIN_ADDRS: log-0:8401,log-1:8401,log-2:8401
   PROGLOG_GOSSIP_KEY: ${PROGLOG_GOSSIP_KEY:?create one with head -c 32 /dev/urandom | base64}

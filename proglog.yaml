@@ -4,6 +4,7 @@ data-dir: ./proglog-data
 bind-addr: 127.0.0.1:8401
 rpc-port: 8400
 http-port: 8080
+console: true
 kafka-port: if-free
 kafka-create-topics: true
 kafka-group-delay: 0

@@ -27,6 +27,7 @@ import { Listeners, HealthListener } from "./listeners.ts";
 import type { KafkaListener } from "./listeners.ts";
 import { AppendSpans, hearingSyncs, startObservation } from "./observation.ts";
 import type { ObservationOptions } from "./observation.ts";
+import { ServerReport } from "./report/server-report.ts";
 import { Security } from "./security.ts";
 import { Status } from "./status.ts";
 import type { Readiness } from "./status.ts";
@@ -64,6 +65,8 @@ export interface Agent extends AsyncDisposable {
   readonly externalAddress: string | undefined;
   /** The address of the port for Kafka's clients, if any. */
   readonly kafkaAddress: string | undefined;
+  /** The URL of the console, if it is on. */
+  readonly consoleUrl: string | undefined;
   /** The address for gossip. */
   readonly gossipAddress: string;
   /** The address of the port for health checks and metrics, if any. */
@@ -142,6 +145,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const spans = new AppendSpans();
   let drain = (): Promise<void> => Promise.resolve();
   let collectLag = (): Promise<void> => Promise.resolve();
+  let warningsOf: ServerReport["warnings"] = () => [];
   let rewriteGroups: (topic: string) => Promise<boolean> = () => Promise.resolve(false);
   const { render } = telemetry;
   // Other gauges are set at once. The lag of many consumer groups takes several turns of the event loop.
@@ -179,6 +183,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
     security,
     gate: security.gate,
     status,
+    warnings: (own) => warningsOf(own),
     observer,
     onFailure,
     onRemoved: (error) => {
@@ -218,6 +223,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   });
   security.gate?.useTopics(topics);
   const tails = new Tails(topics);
+  tails.onRead = (records) => observer.count("read_records_total", records);
   const leaderless = new Leaderless(replica, tails);
   stops.started(() => leaderless.close());
   const {
@@ -229,7 +235,18 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   stops.started(closeGroups);
   collectLag = () => groups.updateMetrics();
   rewriteGroups = rewrite;
+  const report = new ServerReport({
+    config,
+    version: options.version ?? "",
+    status,
+    log: data.log,
+    cluster,
+    read: telemetry.read,
+    updateGroups: collectLag,
+  });
+  warningsOf = (own) => report.warnings(own);
   const listeners = new Listeners(config, {
+    status: () => report.status(),
     tails,
     name,
     control: cluster.control,
@@ -304,6 +321,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const inside = { commitLog: new AgentCommitLog(topics), membership, replica, archiveStatus };
   return {
     ...forClients,
+    consoleUrl: listeners.consoleUrl,
     gossipAddress,
     healthAddress,
     dataDir,

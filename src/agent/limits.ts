@@ -67,3 +67,23 @@ export const archiveIntervalMsMax = 3_600_000;
 /** The time that a stopping leader waits for its uploads: before it hands over, and at its end. */
 export const archiveHandOverMsMax = 1_000;
 export const archiveFlushMsMax = 10_000;
+
+/** How long the status of a follower waits for that of the leader, and how old that may be. */
+export const leaderStatusWaitMs = 200;
+export const leaderStatusAgeMsMax = 3_000;
+/** The part of the time in which requests for the status may update the gauges of groups. */
+export const statusGroupsTimeRatio = 0.01;
+/** Warnings about slow and rejected appends cover this time, in steps of this interval. */
+export const statusWindowMs = 300_000;
+export const statusSampleIntervalMs = 30_000;
+/** From these values on, the status has a warning. Most are those of `deploy/prometheus-rules.yaml`. */
+export const memberSilentMs = 2_000;
+export const memberBehindEntries = 10_000;
+export const diskLowBytes = 2e9;
+export const slowAppendMs = 500;
+export const slowFsyncMs = 250;
+export const slowRatio = 0.01;
+export const slowCountMin = 5;
+export const certificateWarningMs: number = 14 * 86_400_000;
+export const archiveLateMs = 60_000;
+export const consumerStuckMs = 900_000;

@@ -20,7 +20,7 @@ import { startServer } from "../../test/support/server.ts";
 import { silentObserver } from "../base/index.ts";
 import { completeConfig } from "./config/config.ts";
 import type { AgentConfig } from "./config/settings.ts";
-import { acceptedHosts, HealthListener } from "./listeners.ts";
+import { acceptedHosts, HealthListener, ownHosts } from "./listeners.ts";
 
 /** The port without TLS: its answers during the start, while the server runs, and at its end. */
 describe("the health port", () => {
@@ -255,6 +255,12 @@ describe("hosts that the HTTP API accepts", () => {
       assert.deepEqual(hosts.filter(accepts), accepted);
     });
   }
+
+  test("neither a wildcard nor a private name makes a page the server's own", () => {
+    const hosts = ["log.example", "10.0.0.8", "evil.example", "evil.local", "evil", "*"];
+    const settings = { ...EVERYWHERE, httpAllowHost: ["*", "log.example"], httpAllowOrigin: ["*"] };
+    assert.deepEqual(hosts.filter(ownHosts(completeConfig(settings))), ["log.example", "10.0.0.8"]);
+  });
 
   test("without TLS, a server beyond loopback rejects a domain of the public DNS", async (t) => {
     const advertiseRpcAddr = "log-0:8400";

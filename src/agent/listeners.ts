@@ -6,7 +6,7 @@ import type { CallObserver, Observer, TopicSettings } from "../base/index.ts";
 import type { GroupService } from "../coordinator/index.ts";
 import { GrpcServer, HealthServer } from "../grpc/index.ts";
 import type { HealthServerOptions } from "../grpc/index.ts";
-import { createHttpGateway } from "../http/index.ts";
+import { CONSOLE_PATH, createHttpGateway } from "../http/index.ts";
 import type { HttpGateway, HttpGatewayOptions } from "../http/index.ts";
 import { kafkaProtocol, KafkaServer } from "../kafka/index.ts";
 import type { HostPort } from "../kafka/index.ts";
@@ -27,7 +27,10 @@ export interface KafkaListener {
   readonly advertisedHost: string;
 }
 
-interface ListenersOptions extends Pick<HttpGatewayOptions, "readiness" | "metrics" | "work"> {
+interface ListenersOptions extends Pick<
+  HttpGatewayOptions,
+  "readiness" | "metrics" | "status" | "work"
+> {
   readonly tails: Tails;
   /** The name of this server. */
   readonly name: string;
@@ -98,6 +101,9 @@ export class Listeners {
       external,
       allowedOrigins: config.httpAllowOrigin,
       allowedHosts: acceptedHosts(config),
+      ownHosts: ownHosts(config),
+      hasTls: config.serverTlsCertFile !== "",
+      console: config.console,
     });
     const http = this.#gateway.receiveStream;
     this.#grpc = new GrpcServer({
@@ -138,6 +144,15 @@ export class Listeners {
 
   get httpAddress(): string | undefined {
     return this.#httpAddress;
+  }
+
+  /** The address of the console for a browser on this machine; undefined if it is off. */
+  get consoleUrl(): string | undefined {
+    const address = (this.#httpMux ?? this.#mux)?.address;
+    if (!this.#config.console || address === undefined) return undefined;
+    const scheme = this.#config.serverTlsCertFile === "" ? "http" : "https";
+    const host = isEverywhere(this.#host) ? "localhost" : this.#host;
+    return `${scheme}://${formatAddress(host, address.port)}${CONSOLE_PATH}/`;
   }
 
   /** The address on this machine of the port for clients outside the network, if any. */
@@ -263,9 +278,12 @@ export class Listeners {
   }
 
   #addressOf({ port }: AddressInfo, host = this.#host): string {
-    const isEverywhere = host === "0.0.0.0" || host === "::";
-    return formatAddress(isEverywhere ? hostname() : host, port);
+    return formatAddress(isEverywhere(host) ? hostname() : host, port);
   }
+}
+
+function isEverywhere(host: string): boolean {
+  return host === "0.0.0.0" || host === "::";
 }
 
 function kafkaTopicSettings(config: AgentConfig): TopicSettings {
@@ -369,19 +387,32 @@ type HostSettings = Pick<
  * - On loopback, only configured names are accepted, because a name of the local network (mDNS) could resolve there too.
  */
 export function acceptedHosts(config: HostSettings): (host: string) => boolean {
-  const { httpAllowHost, httpAllowOrigin, bindAddr } = config;
-  const isOpen = httpAllowHost.includes("*") || httpAllowOrigin.includes("*");
-  if (config.serverTlsCertFile !== "" || isOpen) return () => true;
-  const { advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr } = config;
+  if (config.httpAllowHost.includes("*") || config.httpAllowOrigin.includes("*")) return () => true;
+  const isOwn = ownHosts(config);
+  return isOnLoopback(config) ? isOwn : (host) => isOwn(host) || isPrivate(host);
+}
+
+/**
+ * Those of them that certainly mean this server, so that a page with such a host in its origin may change data. A
+ * wildcard, or a private name that any machine of the network can claim, is not enough for that.
+ */
+export function ownHosts(config: HostSettings): (host: string) => boolean {
+  if (config.serverTlsCertFile !== "") return () => true;
+  const { bindAddr, advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr } = config;
   const addresses = [bindAddr, advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr];
   const known = new Set([
     ...addresses.flatMap((address) => parseAddress(address)?.host.toLowerCase() ?? []),
-    ...httpAllowHost,
-    ...httpAllowOrigin.map((origin) => new URL(origin).hostname),
+    ...config.httpAllowHost,
+    ...config.httpAllowOrigin.flatMap((origin) => (origin === "*" ? [] : new URL(origin).hostname)),
   ]);
-  if (isLoopback(parseAddress(bindAddr)?.host ?? "")) return (host) => known.has(host);
+  known.delete("*");
+  if (isOnLoopback(config)) return (host) => known.has(host);
   known.add(hostname().toLowerCase());
-  return (host) => known.has(host) || isAddress(host) || isPrivate(host);
+  return (host) => known.has(host) || isAddress(host);
+}
+
+function isOnLoopback({ bindAddr }: HostSettings): boolean {
+  return isLoopback(parseAddress(bindAddr)?.host ?? "");
 }
 
 function isAddress(host: string): boolean {

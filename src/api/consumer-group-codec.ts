@@ -8,6 +8,7 @@ import type {
   GroupPosition,
   GroupTopic,
   ResetPartition,
+  TopicReaders,
 } from "../base/index.ts";
 import * as wire from "./schemas.ts";
 import { decode, encode, safe } from "./messages.ts";
@@ -50,6 +51,10 @@ export interface SkipRecordRequest extends GroupTopicRequest {
 /** The request and the response of each method. */
 export interface ConsumerGroupMethods {
   ListGroups: { readonly request: ListGroupsRequest; readonly response: GroupPage };
+  ListReaders: {
+    readonly request: { readonly topics: readonly string[] };
+    readonly response: TopicReaders;
+  };
   DescribeGroup: {
     readonly request: { readonly group: string };
     readonly response: GroupDetails;
@@ -119,6 +124,38 @@ export const CONSUMER_GROUP_METHODS: Rows = {
           sizeBytes: group.sizeBytes,
           waitingLanes: group.waitingLanes,
           deadRecords: safe(group.deadRecords, "dead_records"),
+        })),
+      };
+    },
+  },
+  ListReaders: {
+    scope: "groups",
+    changes: false,
+    encodeRequest: ({ topics, log }) =>
+      encode(wire.ListReadersRequestSchema, { topics: [...topics], log }),
+    decodeRequest: (bytes) => {
+      const { topics, log } = decode(wire.ListReadersRequestSchema, bytes);
+      return { topics, log };
+    },
+    encodeResponse: ({ readers, incomplete }) =>
+      encode(wire.ListReadersResponseSchema, {
+        incomplete: [...incomplete],
+        readers: readers.map(({ topic, group, kind, lagRecords }) => ({
+          topic,
+          group,
+          kind: kindToWire(kind),
+          lagRecords: BigInt(lagRecords),
+        })),
+      }),
+    decodeResponse: (bytes) => {
+      const { readers, incomplete } = decode(wire.ListReadersResponseSchema, bytes);
+      return {
+        incomplete,
+        readers: readers.map(({ topic, group, kind, lagRecords }) => ({
+          topic,
+          group,
+          kind: kindFromWire(kind),
+          lagRecords: safe(lagRecords, "lag_records"),
         })),
       };
     },

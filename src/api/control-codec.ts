@@ -3,7 +3,7 @@
  * file, the compiler demands its types and its row here, its permission, and its handler in the agent.
  */
 import type { MessageInitShape } from "@bufbuild/protobuf";
-import type { ArchiveStatus, TopicSettings } from "../base/index.ts";
+import type { ArchiveStatus, StatusWarning, TopicSettings } from "../base/index.ts";
 import { CONSUMER_GROUP_METHODS } from "./consumer-group-codec.ts";
 import type { ConsumerGroupMethods } from "./consumer-group-codec.ts";
 import * as wire from "./schemas.ts";
@@ -58,6 +58,8 @@ export interface ClusterStatus {
   readonly archive?: ArchiveStatus;
   readonly damaged: boolean;
   readonly members: readonly ClusterMember[];
+  /** Those of the server that answered. Absent if it has none. */
+  readonly warnings?: readonly StatusWarning[];
 }
 
 /** A message without fields. */
@@ -309,6 +311,10 @@ function encodeStatus(status: ClusterStatus): Buffer {
     retention: retentionToWire(status.retention),
     members: status.members.map(memberToWire),
     ...(status.archive !== undefined && { archive: archiveToWire(status.archive) }),
+    warnings: (status.warnings ?? []).map(({ severity, ...texts }) => ({
+      ...texts,
+      critical: severity === "critical",
+    })),
     ...(storage !== undefined && {
       storage: {
         topics: storage.topics,
@@ -337,6 +343,7 @@ function decodeStatus(bytes: Uint8Array): ClusterStatus {
     retention: retentionFromWire(status.retention),
     members: status.members.map(memberFromWire),
     ...(status.archive !== undefined && { archive: archiveFromWire(status.archive) }),
+    ...(status.warnings.length > 0 && { warnings: status.warnings.map(warningFromWire) }),
     ...(storage !== undefined && {
       storage: {
         topics: storage.topics,
@@ -377,6 +384,10 @@ function archiveFromWire(archive: wire.Archive): ArchiveStatus {
     lagMs: optional(archive.lagMs, "lag_ms") ?? null,
     problem: archive.problem || null,
   };
+}
+
+function warningFromWire({ code, critical, message, advice }: wire.Warning): StatusWarning {
+  return { code, severity: critical ? "critical" : "warning", message, advice };
 }
 
 function memberToWire(member: ClusterMember): MessageInitShape<typeof wire.MemberSchema> {

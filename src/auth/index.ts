@@ -38,3 +38,4 @@ export { Reloaded } from "./reloaded.ts";
 export { Passwords } from "./sasl.ts";
 export { openTlsFiles, type TlsMaterial } from "./tls.ts";
 export { userLine, Users } from "./users.ts";
+export { createPkcs12 } from "./pkcs12.ts";

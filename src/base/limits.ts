@@ -187,6 +187,8 @@ export const workOutageWarningMs = 5_000;
 export const workerWarningsMax = 10;
 export const workerWarningsIntervalMs = 60_000;
 
+/** From this ratio on, a table is nearly full. The alert `ProglogTableNearlyFull` uses the same one. */
+export const tableNearlyFullRatio = 0.8;
 /** The topics that one request for permissions or for readers names. Their names fit into its header. */
 export const topicsNamedMax = 50;
 /** The text of a search. The time for a byte of the log grows with it, in the worst case. */

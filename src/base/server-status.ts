@@ -33,8 +33,9 @@ export interface DurationCounts {
 
 /** Totals since the start of the server that answers. */
 export interface ServerActivity {
-  /** Records that were committed in the whole cluster. */
+  /** Records of clients that were committed in the whole cluster. */
   readonly appendedRecords: number;
+  /** What this server has written to its log for them, and for the cluster's own state. */
   readonly appendedBytes: number;
   /** Records that this server has sent to readers. */
   readonly readRecords: number;

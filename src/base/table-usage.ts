@@ -1,7 +1,6 @@
+import { tableNearlyFullRatio } from "./limits.ts";
 import type { Labels, Observer } from "./observer.ts";
 
-/** From this ratio on, a table is nearly full. The alert `ProglogTableNearlyFull` uses the same one. */
-const NEARLY_FULL_RATIO = 0.8;
 /** The event is repeated only after the usage was below this ratio. */
 const RELIEVED_RATIO = 0.7;
 
@@ -36,7 +35,7 @@ export class TableUsage {
     const ratio = usedRatio === undefined ? undefined : Math.min(1, usedRatio);
     this.#observer.gauge("table_used_ratio", ratio, this.#labels);
     if (ratio === undefined || ratio < RELIEVED_RATIO) this.#hasWarned = false;
-    if (ratio === undefined || ratio < NEARLY_FULL_RATIO || this.#hasWarned) return;
+    if (ratio === undefined || ratio < tableNearlyFullRatio || this.#hasWarned) return;
     this.#hasWarned = true;
     const subject = largestSubject?.();
     const subjectRatio = subject === undefined ? undefined : ratioOf?.(subject);

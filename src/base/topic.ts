@@ -1,6 +1,6 @@
 import { ProglogError } from "./errors.ts";
 import { nearest } from "./input/nearest.ts";
-import { topicNameCharsMax, topicPartitionsMax } from "./limits.ts";
+import { topicNameCharsMax, topicPartitionsMax, topicsNamedMax } from "./limits.ts";
 
 /** The topic that every log has. Calls that name no topic mean it. */
 export const DEFAULT_TOPIC = "default";
@@ -94,8 +94,8 @@ export interface TopicTotals extends Omit<TopicInfo, "partitions"> {
   readonly records: number;
   /** The offsets that were ever assigned. Two of them give the rate of appends. */
   readonly appendedRecords: number;
-  /** The approximate size of its records. */
-  readonly sizeBytes: number;
+  /** The approximate size of its records; null for `default`, whose size the log does not count apart. */
+  readonly sizeBytes: number | null;
 }
 
 export interface TopicTotalsPage {
@@ -138,6 +138,15 @@ export function checkTopicName(name: string): void {
     `"${name.slice(0, topicNameCharsMax)}" cannot be the name of a topic: a name has 1 to ${topicNameCharsMax} of the characters A-Z, a-z, 0-9, ".", "_" and "-"`,
     { notAppended: true },
   );
+}
+
+/** The same for the topics that one request asks about. */
+export function checkTopicNames(names: readonly string[]): void {
+  if (names.length > topicsNamedMax) {
+    const message = `a request can name ${topicsNamedMax} topics, not ${names.length}: send several requests`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  for (const name of names) checkTopicName(name);
 }
 
 /** Throws `INVALID_ARGUMENT` unless a topic can have so many partitions. */

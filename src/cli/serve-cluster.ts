@@ -145,12 +145,13 @@ async function untilVoters(agents: readonly Agent[], signal: AbortSignal): Promi
 function announce(context: Context, agents: readonly Agent[], config: AgentConfig): void {
   const { terminal, pid } = context;
   if (isJson(context, config)) {
-    const servers = agents.map(({ rpcAddress, httpAddress, kafkaAddress, gossipAddress }, at) => ({
+    const servers = agents.map((agent, at) => ({
       name: devName(at),
-      rpc_address: rpcAddress,
-      http_address: httpAddress,
-      kafka_address: kafkaAddress,
-      gossip_address: gossipAddress,
+      rpc_address: agent.rpcAddress,
+      http_address: agent.httpAddress,
+      kafka_address: agent.kafkaAddress,
+      console_url: agent.consoleUrl,
+      gossip_address: agent.gossipAddress,
     }));
     const { dataDir } = config;
     terminal.json({ event: "ready", version: version(), servers, data_dir: dataDir, pid });

@@ -11,6 +11,8 @@ export interface ClientAccess {
   readonly variables: string;
   /** Options for curl. */
   readonly curl: string;
+  /** What to import into a browser. */
+  readonly browser: string;
 }
 
 /** Runs a server until a signal asks to end, then completes running calls and closes everything. */
@@ -66,13 +68,14 @@ async function runServer(
     terminal.say("shutting down: running calls are completed, new ones are rejected");
 }
 
-/** Prints the variables that make the command line the client `root` of this server. */
+/** Prints the variables that make the command line the client `root` of this server, and the same for a browser. */
 export function sayVariables(
   terminal: Terminal,
-  { rpcAddress }: Agent,
-  { variables }: ClientAccess,
+  { rpcAddress, consoleUrl }: Agent,
+  { variables, browser }: ClientAccess,
 ): void {
   terminal.say(`to connect as root: export PROGLOG_ADDRESS=${local(rpcAddress)} ${variables}`);
+  if (consoleUrl !== undefined) terminal.say(`to be root in a browser: ${browser}`);
 }
 
 /** The address for a client on this machine. Certificates have the name localhost, but not 0.0.0.0 or ::. */
@@ -109,13 +112,14 @@ export function sayKafkaAddresses(terminal: Terminal, addresses: readonly string
   terminal.say(`Kafka clients connect to ${addresses.join(",")}`);
 }
 
-/** Prints how to append and read a first record, if it is known how a client may do so. */
+/** Prints where the console is, and how to append and read a first record, if it is known how a client may do so. */
 export function suggest(
   terminal: Terminal,
-  { httpAddress, rpcAddress, kafkaAddress }: Agent,
+  { httpAddress, rpcAddress, kafkaAddress, consoleUrl }: Agent,
   config: AgentConfig,
   curlOptions: string | undefined,
 ): void {
+  if (consoleUrl !== undefined) terminal.say(`console: ${consoleUrl}`);
   const address = local(httpAddress ?? rpcAddress);
   const isOpen = config.serverTlsCertFile === "" && config.aclPolicyFile === "";
   if (!isOpen && curlOptions === undefined) return;
@@ -162,7 +166,7 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
 function announceInJson({ terminal, pid }: Context, agent: Agent, waitsBecause?: string): void {
   const { rpcAddress, httpAddress, kafkaAddress, gossipAddress, dataDir } = agent;
   const forClients = { rpc_address: rpcAddress, http_address: httpAddress };
-  const listens = { ...forClients, kafka_address: kafkaAddress };
+  const listens = { ...forClients, kafka_address: kafkaAddress, console_url: agent.consoleUrl };
   const where = { ...listens, gossip_address: gossipAddress, data_dir: dataDir };
   const state =
     waitsBecause === undefined ? { event: "ready" } : { event: "started", reason: waitsBecause };

@@ -44,6 +44,11 @@ export class Table implements ConsumerTable {
     return [...new Set([...this.#storedTopicsOf(group), ...reserved])];
   }
 
+  namesReading(topic: string): readonly string[] {
+    const groups = [...this.#groups.core.reading(topic)];
+    return groups.filter((group) => this.#groups.hasTopic(group)).map(({ name }) => name);
+  }
+
   /** Keeps Kafka's clients from taking the name. Returns a function that ends this. */
   reserve({ group, topic }: ConsumerKey): () => void {
     const key = { group, topic };

@@ -1,4 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { checkTopicNames } from "../base/index.ts";
 import type { GroupSummary } from "../base/index.ts";
 import type { CallAccess, GroupControl, Topics } from "../service/index.ts";
 import type { GroupAccess } from "./admin-access.ts";
@@ -10,6 +11,7 @@ import type { Answered, Asked, GroupCommand, GroupCommands, GroupSource } from "
 import { KafkaSource } from "./kafka-source.ts";
 import * as limits from "./limits.ts";
 import type { DecodeAssignment } from "./progress.ts";
+import { listReaders } from "./readers.ts";
 import { byText, Firsts } from "./top-n.ts";
 
 export interface GroupAdminOptions {
@@ -68,6 +70,19 @@ export class GroupAdmin implements GroupControl {
       const more = taken < found.length || (found.length > count && groups.length > 0);
       if (!areCurrent()) throw notCoordinating();
       return { groups, more };
+    });
+  }
+
+  async readers(
+    { topics: names }: Asked<"readers">,
+    access?: CallAccess,
+  ): Promise<Answered<"readers">> {
+    checkTopicNames(names);
+    return this.#withSources(access, async ({ all, areCurrent }) => {
+      const topics = [...new Set(names)].flatMap((name) => this.#options.topics.named(name) ?? []);
+      const answer = await listReaders(all, topics);
+      if (!areCurrent()) throw notCoordinating();
+      return answer;
     });
   }
 

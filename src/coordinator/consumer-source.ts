@@ -1,5 +1,11 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import type { GroupLane, GroupPartition, GroupSummary, GroupTopic } from "../base/index.ts";
+import type {
+  GroupLane,
+  GroupPartition,
+  GroupSummary,
+  GroupTopic,
+  TopicState,
+} from "../base/index.ts";
 import { CONSUMER } from "../groups/index.ts";
 import type {
   ConsumerDescription,
@@ -21,6 +27,7 @@ import { byText } from "./top-n.ts";
  * for whose topic it has the permission. Another client cannot hide them by using the same name.
  */
 export class ConsumerSource implements GroupSource {
+  readonly kind = "consumer";
   readonly #command: CommandContext;
   readonly #table: ConsumerTable;
   #steps = 0;
@@ -62,6 +69,15 @@ export class ConsumerSource implements GroupSource {
       waitingLanes: sum(groups, ({ waitingLanes }) => waitingLanes),
       deadRecords: sum(groups, ({ deadRecords }) => deadRecords),
     };
+  }
+
+  readersOf({ name }: TopicState): Iterable<string> {
+    return this.#allows(name) ? this.#table.namesReading(name) : [];
+  }
+
+  lagsOf(group: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>> {
+    const lagIn = (topic: string): number => this.#table.summary({ group, topic })?.lagRecords ?? 0;
+    return Promise.resolve(new Map(topics.map(({ name }) => [name, lagIn(name)])));
   }
 
   async describe({ group: name }: Asked<"describe">): Promise<Answered<"describe">> {

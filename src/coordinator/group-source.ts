@@ -1,5 +1,5 @@
 /** What the two kinds of groups have in common for the commands of operators. */
-import type { GroupSummary } from "../base/index.ts";
+import type { GroupKind, GroupSummary, TopicState } from "../base/index.ts";
 import type { CallAccess, GroupControl, Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
@@ -7,7 +7,7 @@ export type Asked<Name extends keyof GroupControl> = Parameters<GroupControl[Nam
 export type Answered<Name extends keyof GroupControl> = Awaited<ReturnType<GroupControl[Name]>>;
 
 /** The commands about one group. */
-export type GroupCommand = Exclude<keyof GroupControl, "list">;
+export type GroupCommand = Exclude<keyof GroupControl, "list" | "readers">;
 
 /** What a source knows about the command that it answers. */
 export interface CommandContext {
@@ -32,6 +32,11 @@ export interface GroupSource extends GroupCommands {
   isListed(name: string): boolean;
   /** Undefined if the group is gone. */
   summary(name: string): Promise<GroupSummary | undefined>;
+  readonly kind: GroupKind;
+  /** The groups that read a topic, and that the client may see. */
+  readersOf(topic: TopicState): Iterable<string>;
+  /** The lag of a group in these topics, by their names. */
+  lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>>;
 }
 
 /** The size of an element of an answer without its texts. */

@@ -1,4 +1,4 @@
-import type { GroupMember, GroupPartition, GroupSummary } from "../base/index.ts";
+import type { GroupMember, GroupPartition, GroupSummary, TopicState } from "../base/index.ts";
 import type { GroupDescription, GroupTable } from "../groups/index.ts";
 import type { LoadedGroups } from "./admin-access.ts";
 import {
@@ -13,7 +13,7 @@ import { AnswerRoom } from "./group-source.ts";
 import type { Answered, Asked, CommandContext, GroupSource } from "./group-source.ts";
 import * as limits from "./limits.ts";
 import { positionOf, ProgressReader } from "./progress.ts";
-import type { DecodeAssignment } from "./progress.ts";
+import type { DecodeAssignment, Progress } from "./progress.ts";
 import { offsetsAt, partitionsOf } from "./reset-offsets.ts";
 import { byText, Firsts } from "./top-n.ts";
 
@@ -28,6 +28,7 @@ export interface KafkaSourceOptions {
 
 /** The groups of Kafka's clients. A client needs the permission for all topics of a group. */
 export class KafkaSource implements GroupSource {
+  readonly kind = "kafka";
   readonly #command: CommandContext;
   readonly #coordinator: Coordinator;
   readonly #table: GroupTable;
@@ -70,6 +71,18 @@ export class KafkaSource implements GroupSource {
       waitingLanes: 0,
       deadRecords: 0,
     };
+  }
+
+  *readersOf({ id }: TopicState): Generator<string, void> {
+    for (const name of this.#table.groupIdsIn(id)) if (this.isListed(name)) yield name;
+  }
+
+  async lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>> {
+    const lags = new Map<string, number>();
+    const add = ({ topic, lagRecords }: Progress): void =>
+      void lags.set(topic, (lags.get(topic) ?? 0) + lagRecords);
+    await this.#progress.forEach(name, add, new Set(topics.map(({ id }) => id)));
+    return lags;
   }
 
   async describe({ group: name }: Asked<"describe">): Promise<Answered<"describe">> {

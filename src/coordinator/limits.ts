@@ -21,6 +21,8 @@ export const groupRefusalsLoggedMax = 100;
 /** Consumer groups in one answer to an operator, and partitions of one group. */
 export const groupsListedMax = 1_000;
 export const groupPartitionsShownMax = 10_000;
+/** The groups of each topic in a list of readers. */
+export const topicReadersListedMax = 100;
 /** The lanes of one name of consumers in such an answer. */
 export const groupLanesShownMax = 1_000;
 /** The approximate size of such an answer. */

@@ -2,7 +2,7 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { TopicPartition } from "../base/index.ts";
 import { CONSUMER } from "../groups/index.ts";
-import type { GroupPartition, GroupTable } from "../groups/index.ts";
+import type { GroupPartition, GroupTable, PartitionOffset } from "../groups/index.ts";
 import type { Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
@@ -37,8 +37,12 @@ export class ProgressReader {
     this.#decodeAssignment = decodeAssignment;
   }
 
-  /** Visits each existing partition in which the group has a position or a member, once. */
-  async forEach(groupId: string, visit: (progress: Progress) => void): Promise<void> {
+  /** Visits each existing partition in which the group has a position or a member, once. Default: of all topics. */
+  async forEach(
+    groupId: string,
+    visit: (progress: Progress) => void,
+    topicIds?: ReadonlySet<number>,
+  ): Promise<void> {
     if (this.#isTurnOver()) await nextTurn();
     const visited = new Set<string>();
     const visitOnce = (place: GroupPartition, member: string | null): void => {
@@ -55,13 +59,19 @@ export class ProgressReader {
       for (const { topic, partition } of this.#decodeAssignment(assignment)) {
         if (this.#isTurnOver()) await nextTurn();
         const topicId = this.#topics.named(topic)?.id;
-        if (topicId !== undefined) visitOnce({ topicId, partition }, id);
+        if (topicId === undefined || topicIds?.has(topicId) === false) continue;
+        visitOnce({ topicId, partition }, id);
       }
     }
-    for (const offset of this.#table.offsets(groupId)) {
+    for (const offset of this.#offsetsOf(groupId, topicIds)) {
       if (this.#isTurnOver()) await nextTurn();
       if (positionOf(offset) !== null) visitOnce(offset, null);
     }
+  }
+
+  *#offsetsOf(groupId: string, topicIds?: ReadonlySet<number>): Generator<PartitionOffset, void> {
+    if (topicIds === undefined) yield* this.#table.offsets(groupId);
+    else for (const topicId of topicIds) yield* this.#table.offsetsIn(groupId, topicId);
   }
 
   #isTurnOver(): boolean {

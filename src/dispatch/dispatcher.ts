@@ -35,6 +35,8 @@ export class Dispatcher {
   readonly partitionQuota: Quota = new Quota(limits.consumerPartitionsMax);
   /** By name and topic. */
   readonly #groups = new Map<string, Map<string, Group>>();
+  /** The same by topic. */
+  readonly #readers = new Map<string, Set<Group>>();
   #lastId = 0;
 
   constructor(laneLimits?: LaneLimits) {
@@ -56,6 +58,10 @@ export class Dispatcher {
 
   named(name: string): Iterable<Group> {
     return this.#groups.get(name)?.values() ?? [];
+  }
+
+  reading(topic: string): Iterable<Group> {
+    return this.#readers.get(topic) ?? [];
   }
 
   *all(): Generator<Group, void> {
@@ -120,6 +126,9 @@ export class Dispatcher {
     const byTopic = this.#groups.get(group.name);
     byTopic?.delete(group.topic);
     if (byTopic?.size === 0) this.#groups.delete(group.name);
+    const readers = this.#readers.get(group.topic);
+    readers?.delete(group);
+    if (readers?.size === 0) this.#readers.delete(group.topic);
     group.isDeleted = true;
     this.groupQuota.add(group.owner, -1);
     this.partitionQuota.add(group.owner, -group.partitions.length);
@@ -223,6 +232,7 @@ export class Dispatcher {
     const group = new Group(this.context, value);
     const byTopic = this.#groups.get(group.name) ?? new Map<string, Group>();
     this.#groups.set(group.name, byTopic.set(group.topic, group));
+    this.#readers.set(group.topic, (this.#readers.get(group.topic) ?? new Set<Group>()).add(group));
     this.groupQuota.add(group.owner, 1);
     this.#lastId = Math.max(this.#lastId, group.id);
     return group;

@@ -60,8 +60,8 @@ export class GroupTable {
   #rows = new Map<string, Row>();
   #bytes = 0;
   #shares = new Shares();
-  /** The number of groups with offsets, by topic. */
-  #topics = new Map<number, number>();
+  /** The ids of the groups with offsets, by topic. */
+  #topics = new Map<number, Set<string>>();
   /** Unused groups with the time of their last change, oldest first. */
   #unused = new Map<Row, number>();
   #unusedBytes = 0;
@@ -86,6 +86,11 @@ export class GroupTable {
   /** The ids of all groups. */
   get groupIds(): Iterable<string> {
     return this.#rows.keys();
+  }
+
+  /** The ids of the groups that have offsets for a topic. */
+  groupIdsIn(topicId: number): Iterable<string> {
+    return this.#topics.get(topicId) ?? [];
   }
 
   has(groupId: string): boolean {
@@ -137,6 +142,13 @@ export class GroupTable {
   *offsets(groupId: string): Generator<PartitionOffset, void> {
     for (const [topicId, partitions] of this.#rows.get(groupId)?.offsets ?? []) {
       for (const [partition, offset] of partitions) yield { topicId, partition, ...offset };
+    }
+  }
+
+  /** Those of them in one topic. */
+  *offsetsIn(groupId: string, topicId: number): Generator<PartitionOffset, void> {
+    for (const [partition, offset] of this.#rows.get(groupId)?.offsets.get(topicId) ?? []) {
+      yield { topicId, partition, ...offset };
     }
   }
 
@@ -374,7 +386,7 @@ export class GroupTable {
       partitions = new Map();
       row.offsets.set(topicId, partitions);
       row.topicIds = undefined;
-      this.#topics.set(topicId, (this.#topics.get(topicId) ?? 0) + 1);
+      this.#topics.set(topicId, (this.#topics.get(topicId) ?? new Set<string>()).add(row.id));
     }
     const known = partitions.get(partition);
     // A known offset keeps its place, so that a listing in several turns does not meet it again.
@@ -398,9 +410,9 @@ export class GroupTable {
     }
     row.offsets.delete(topicId);
     row.topicIds = undefined;
-    const groups = (this.#topics.get(topicId) ?? 0) - 1;
-    if (groups > 0) this.#topics.set(topicId, groups);
-    else this.#topics.delete(topicId);
+    const groups = this.#topics.get(topicId);
+    groups?.delete(row.id);
+    if (groups?.size === 0) this.#topics.delete(topicId);
   }
 }
 

@@ -297,6 +297,7 @@ const REQUESTS: { readonly [Name in api.ControlMethodName]: api.ControlMethods[N
     DeleteBefore: { offset: 0 },
     EraseRecords: { from: 0, to: 1 },
     ListGroups: { prefix: "", limit: 0 },
+    ListReaders: { topics: ["orders"] },
     DescribeGroup: { group: "readers" },
     ResetGroup: { group: "readers", topic: "orders", to: "end" },
     DeleteGroup: { group: "readers" },

@@ -1,4 +1,4 @@
-import type { Clock, ProglogError } from "../base/index.ts";
+import type { Clock, ProglogError, ServerStatus } from "../base/index.ts";
 import type { ClusterControl, ExternalPort, Tails, Topics, WorkCalls } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
@@ -20,6 +20,7 @@ export interface GatewayContext {
   readonly readiness: () => Readiness;
   /** In the text format of Prometheus. */
   readonly metrics: (() => string | Promise<string>) | undefined;
+  readonly status: (() => Promise<ServerStatus>) | undefined;
   readonly external: ExternalPort | undefined;
   /** Undefined if the log belongs to no cluster. */
   readonly control: ClusterControl | undefined;

@@ -123,7 +123,7 @@ export class Exchange {
     this.answer(status, JSON_TYPE, `${JSON.stringify(value)}\n`, headers);
   }
 
-  answer(status: number, contentType: string, text: string, headers?: Headers): void {
+  answer(status: number, contentType: string, text: string | Buffer, headers?: Headers): void {
     const { response } = this;
     if (response.destroyed) return;
     const length = Buffer.byteLength(text);
@@ -315,7 +315,7 @@ export function readFlag(query: Query, name: string): boolean | undefined {
 function linger(
   request: IncomingMessage,
   response: ServerResponse,
-  text: string,
+  text: string | Buffer,
   limits: HttpLimits,
 ): void {
   const isStream = request.httpVersionMajor > 1;

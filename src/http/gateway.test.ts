@@ -162,6 +162,7 @@ describe("the origin and host of a request", () => {
       { origin: "https://evil.example" },
       { origin: "null" },
       { origin: `http://localhost:${server.port}` },
+      { "sec-fetch-site": "same-site", "sec-fetch-dest": "iframe" },
       { origin: "" },
       { "sec-fetch-site": "cross-site" },
       { host: "evil.example" },

@@ -8,7 +8,7 @@ import {
   systemClock,
   withFields,
 } from "../base/index.ts";
-import type { CallObserver, Clock, Observer } from "../base/index.ts";
+import type { CallObserver, Clock, Observer, ServerStatus } from "../base/index.ts";
 import { permissionOfRoute, WorkCalls } from "../service/index.ts";
 import type {
   ClusterControl,
@@ -21,6 +21,7 @@ import type {
 import { BodyReader } from "./body.ts";
 import { HttpConnections } from "./connections.ts";
 import type { OpenRequest } from "./connections.ts";
+import { CONSOLE_PATH, ConsoleFiles, isConsolePath, isPlainVisit, isRead } from "./console.ts";
 import { HTTP_LIMITS } from "./context.ts";
 import type { GatewayContext, HttpLimits, OpenStream, Readiness } from "./context.ts";
 import { Exchange } from "./exchange.ts";
@@ -30,7 +31,7 @@ import type { StreamReceiver } from "./http2-requests.ts";
 import * as limits from "./limits.ts";
 import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
-import { handlerOf, kindOf, methodsOf, ROUTES, TOPIC_CHANGES } from "./routes.ts";
+import { handlerOf, isHealthCheck, kindOf, methodsOf, ROUTES, TOPIC_CHANGES } from "./routes.ts";
 import { topicIn } from "./topics.ts";
 
 export interface HttpGatewayOptions extends Partial<OriginOptions> {
@@ -40,12 +41,16 @@ export interface HttpGatewayOptions extends Partial<OriginOptions> {
   readonly readiness?: () => Readiness;
   /** The content of `/metrics`. Default: the path returns 404. */
   readonly metrics?: (() => string | Promise<string>) | undefined;
+  /** The content of `/v1/status`. Default: the path returns 404. */
+  readonly status?: (() => Promise<ServerStatus>) | undefined;
   /** The port for clients outside the network. Default: all clients are inside. */
   readonly external?: ExternalPort | undefined;
   /** Changes topics, and answers the requests about consumer groups. Default: their paths return 404. */
   readonly control?: ClusterControl | undefined;
   /** Answers the calls of workers. Default: their path returns 404. */
   readonly work?: WorkControl | undefined;
+  /** Serves the console, from the package or from a directory. Default: its paths return 404. */
+  readonly console?: boolean | { readonly directory: string } | undefined;
   readonly observer?: Observer;
   /** Receives every request. */
   readonly calls?: CallObserver | undefined;
@@ -83,6 +88,7 @@ class Gateway implements HttpGateway, ExchangeHost {
   readonly calls: CallObserver;
   readonly kindOf: ExchangeHost["kindOf"] = kindOf;
   readonly #originCheck: OriginCheck;
+  readonly #console: ConsoleFiles | undefined;
   readonly #gate: Gate | undefined;
   readonly #context: GatewayContext;
   readonly #streams = new Set<OpenStream>();
@@ -93,7 +99,7 @@ class Gateway implements HttpGateway, ExchangeHost {
   #onIdle: (() => void) | undefined;
 
   constructor(options: HttpGatewayOptions) {
-    const { tails, allowedOrigins = [], allowedHosts = [] } = options;
+    const { tails, allowedOrigins = [], allowedHosts = [], ownHosts, hasTls } = options;
     this.limits = Object.assign({}, HTTP_LIMITS, options.limits);
     this.bodies = new BodyReader(this.limits);
     this.observer = options.observer ?? silentObserver;
@@ -104,7 +110,10 @@ class Gateway implements HttpGateway, ExchangeHost {
     });
     this.calls = options.calls ?? silentCallObserver;
     this.#gate = options.gate;
-    this.#originCheck = new OriginCheck({ allowedOrigins, allowedHosts });
+    this.#originCheck = new OriginCheck({ allowedOrigins, allowedHosts, ownHosts, hasTls });
+    const { console: files = false } = options;
+    if (files !== false)
+      this.#console = new ConsoleFiles(files === true ? undefined : files.directory);
     this.#context = {
       topics: tails.topics,
       tails,
@@ -113,6 +122,7 @@ class Gateway implements HttpGateway, ExchangeHost {
       streams: this.#streams,
       readiness: options.readiness ?? (() => ({ ready: true })),
       metrics: options.metrics,
+      status: options.status,
       external: options.external,
       control: options.control,
       work: new WorkCalls(options),
@@ -177,8 +187,11 @@ class Gateway implements HttpGateway, ExchangeHost {
     const { request, path } = exchange;
     const method = request.method ?? "";
     try {
-      const isOpen = permissionOfRoute(method, path)?.scope === "none";
-      exchange.headers = this.#originCheck.admit(request, isOpen);
+      const isOfConsole =
+        isConsolePath(path) || (this.#console !== undefined && isPlainVisit(exchange));
+      // Other sites may link to the console. Its files have no data, and no CORS headers.
+      if (isOfConsole) this.#originCheck.checkHost(request);
+      else exchange.headers = this.#originCheck.admit(request, isHealthCheck(method, path));
       if (this.closing) throw shutdownError();
       if (exchange.open.isRefused) {
         exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
@@ -186,6 +199,10 @@ class Gateway implements HttpGateway, ExchangeHost {
           "UNAVAILABLE",
           "the server has not enough memory for further requests: retry later",
         );
+      }
+      if (isOfConsole) {
+        await this.#serveConsole(exchange, method);
+        return;
       }
       const route = ROUTES.get(path);
       if (route === undefined) {
@@ -208,6 +225,15 @@ class Gateway implements HttpGateway, ExchangeHost {
     }
   }
 
+  async #serveConsole(exchange: Exchange, method: string): Promise<void> {
+    if (this.#console === undefined) {
+      const message = "the console is off: start the server with --console";
+      throw new ProglogError("UNKNOWN_METHOD", message);
+    }
+    if (isRead(exchange.request)) await this.#console.answer(exchange);
+    else exchange.json(405, methodError(method, CONSOLE_PATH), { allow: "GET, HEAD" });
+  }
+
   /** Throws if the caller has no permission. If it is revoked later, the request is ended. */
   #enter(gate: Gate, exchange: Exchange, method: string): void {
     const { response, path } = exchange;
@@ -221,8 +247,8 @@ class Gateway implements HttpGateway, ExchangeHost {
         : access.refusalAtStart();
     if (refusal !== undefined) throw refusal;
     exchange.origin = { subject: caller.subject, deadlineMs: undefined };
-    if (permission?.scope === "none") return;
     exchange.access = access;
+    if (permission?.scope === "none") return;
     response.once(
       "close",
       gate.watch(access, (error) => exchange.revoke(error)),

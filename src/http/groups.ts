@@ -18,6 +18,7 @@ import { readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
 import { readPosition } from "./position.ts";
 import type { Position } from "./position.ts";
+import { topicListIn } from "./topics.ts";
 
 /** The largest number in the fields `partition` and `limit` of gRPC. */
 const UINT32_MAX = 2 ** 32 - 1;
@@ -44,6 +45,13 @@ export async function listGroups(context: GatewayContext, exchange: Exchange): P
     exchange.access,
   );
   exchange.json(200, snakeCased(page));
+}
+
+/** `GET /v1/topics/readers?topics=a,b`: the groups that read each of these topics, with their lag. */
+export async function listReaders(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const request = { topics: topicListIn(exchange) };
+  const answer = await controlIn(context).ask("ListReaders", request, exchange.access);
+  exchange.json(200, snakeCased(answer));
 }
 
 /** `GET /v1/groups/describe?group=`: members, committed offsets and lag of a group. */
@@ -117,7 +125,7 @@ export async function skipRecord(context: GatewayContext, exchange: Exchange): P
   exchange.json(200, snakeCased(await control.ask("SkipRecord", request, exchange.access)));
 }
 
-function snakeCased(answer: object): object {
+export function snakeCased(answer: object): object {
   return renamedKeys(answer, (key) =>
     key.replace(/[A-Z]/g, (letter) => `_${letter.toLowerCase()}`),
   );

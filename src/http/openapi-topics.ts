@@ -87,16 +87,18 @@ function answerWith(required: Json, optional: Json = {}): Json {
   return { "application/json": { schema } };
 }
 
+export const PAGE: readonly Json[] = [
+  inQuery("prefix", "Only topics whose names begin with this.", { type: "string" }),
+  inQuery("after", "Only topics whose names come after this one, to continue a list.", {
+    type: "string",
+  }),
+  inQuery("limit", "At most this number of topics.", ref("Offset")),
+];
+
 const getTopics = operation("getTopics", {
   tag: "Topics",
   summary: "List the topics that the caller may use, except `default`, by name",
-  parameters: [
-    inQuery("prefix", "Only topics whose names begin with this.", { type: "string" }),
-    inQuery("after", "Only topics whose names come after this one, to continue a list.", {
-      type: "string",
-    }),
-    inQuery("limit", "At most this number of topics.", ref("Offset")),
-  ],
+  parameters: PAGE,
   content: json("Topics"),
 });
 

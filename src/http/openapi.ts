@@ -7,6 +7,7 @@ import { GROUP_PATHS, GROUP_SCHEMAS } from "./openapi-groups.ts";
 import { inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
 import type { Json } from "./openapi-parts.ts";
 import { SEARCH_SCHEMAS, searchOperation } from "./openapi-search.ts";
+import { STATUS_PATHS, STATUS_SCHEMAS } from "./openapi-status.ts";
 import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./openapi-topics.ts";
 import { WORK_PATHS, WORK_SCHEMAS } from "./openapi-work.ts";
 import { PARTITIONS_HEADER } from "./origin.ts";
@@ -341,6 +342,7 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   WholeNumber: wholeNumber,
   ...SEARCH_SCHEMAS,
   ...TOPIC_SCHEMAS,
+  ...STATUS_SCHEMAS,
   ...GROUP_SCHEMAS,
   ...WORK_SCHEMAS,
 };
@@ -574,6 +576,7 @@ export const OPENAPI: Json = {
     "/v1/servers": { get: getServers },
     "/v1/offsets": { get: getOffsets },
     ...TOPIC_PATHS,
+    ...STATUS_PATHS,
     ...GROUP_PATHS,
     ...WORK_PATHS,
     "/healthz": { get: getHealth },

@@ -2,6 +2,7 @@ import assert from "node:assert/strict";
 import type { IncomingMessage } from "node:http";
 import { describe, test } from "node:test";
 import { OriginCheck } from "./origin.ts";
+import type { OriginOptions } from "./origin.ts";
 
 /** A request with this `Host` on a connection to `localAddress`. */
 function request(host: string, localAddress: string): IncomingMessage {
@@ -35,6 +36,45 @@ describe("hosts", () => {
       assert.throws(() => originCheck.admit(request(host, localAddress)), {
         code: "PERMISSION_DENIED",
       });
+    });
+  }
+});
+
+describe("the server's own origin", () => {
+  /** Whether a page may change topics. */
+  function isOwn(options: Partial<OriginOptions>, headers: Record<string, string>): boolean {
+    const check = new OriginCheck({ allowedOrigins: [], allowedHosts: () => true, ...options });
+    const asked = request(headers["host"] ?? "", "10.0.0.7");
+    Object.assign(asked.headers, headers);
+    try {
+      check.admit(asked);
+      check.requireNamed(asked);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+  const named = { ownHosts: (host: string) => host === "log.example" };
+  const site = (value: string) => ({ "sec-fetch-site": value });
+  const cases: readonly (readonly [boolean, Partial<OriginOptions>, string, string, object?])[] = [
+    [true, {}, "localhost:8080", "http://localhost:8080"],
+    [true, {}, "10.0.0.7:8080", "http://10.0.0.7:8080", site("same-origin")],
+    [true, named, "Log.Example", "http://log.example"],
+    [true, { ...named, hasTls: true }, "log.example:8400", "https://log.example:8400"],
+    // Behind a proxy that terminates TLS.
+    [true, named, "log.example", "https://log.example", site("same-origin")],
+    [false, named, "log.example", "https://log.example"],
+    [false, { ...named, hasTls: true }, "log.example", "http://log.example"],
+    [false, {}, "localhost:8080", "http://localhost:3000"],
+    [false, {}, "localhost:8080", "http://localhost:8080", site("same-site")],
+    [false, {}, "localhost:8080", "null"],
+    // DNS rebinding, while a wildcard accepts every host.
+    [false, named, "other.example:8080", "http://other.example:8080", site("same-origin")],
+    [false, { allowedOrigins: ["*"] }, "other.example:8080", "http://other.example:8080"],
+  ];
+  for (const [at, [expected, options, host, origin, more]] of cases.entries()) {
+    test(`${at}: ${origin} is ${expected ? "" : "not "}the origin of ${host}`, () => {
+      assert.equal(isOwn(options, { host, origin, ...more }), expected);
     });
   }
 });

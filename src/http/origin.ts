@@ -10,6 +10,12 @@ export interface OriginOptions {
    * of the connection are always accepted.
    */
   readonly allowedHosts: readonly string[] | ((host: string) => boolean);
+  /**
+   * Those of them that certainly mean this server, and not any name that a wildcard accepts. Its own
+   * pages have such a host in their origin. Default: only the hosts that are always accepted.
+   */
+  readonly ownHosts?: ((host: string) => boolean) | undefined;
+  readonly hasTls?: boolean | undefined;
 }
 
 const LOOPBACK_NAMES: ReadonlySet<string> = new Set(["localhost", "127.0.0.1", "[::1]"]);
@@ -27,16 +33,20 @@ export type Headers = Readonly<Record<string, string>>;
 const NO_HEADERS: Headers = Object.freeze({});
 
 /**
- * Keeps web pages out of the HTTP API unless their origin is allowed; other programs are not
- * affected. Requests of another site's page have an `Origin`, or `Sec-Fetch-Site: cross-site`. A
+ * Keeps web pages out of the HTTP API unless their origin is allowed or the server's own; other programs
+ * are not affected. Requests of another origin's page have an `Origin`, or say so in `Sec-Fetch-Site`. A
  * page whose own domain resolves to this server (DNS rebinding) sends neither with GET, but its
  * `Host` is wrong.
  */
 export class OriginCheck {
   readonly #origins: ReadonlySet<string>;
   readonly #allowedHosts: (host: string) => boolean;
+  readonly #ownHosts: (host: string) => boolean;
+  readonly #hasTls: boolean;
 
-  constructor({ allowedOrigins, allowedHosts }: OriginOptions) {
+  constructor({ allowedOrigins, allowedHosts, ownHosts, hasTls = false }: OriginOptions) {
+    this.#ownHosts = ownHosts ?? (() => false);
+    this.#hasTls = hasTls;
     this.#origins = new Set(allowedOrigins.map((origin) => origin.toLowerCase()));
     this.#allowedHosts =
       typeof allowedHosts === "function" ? allowedHosts : (host) => allowedHosts.includes(host);
@@ -45,19 +55,20 @@ export class OriginCheck {
   /**
    * Returns the CORS headers of the answer. Throws `PERMISSION_DENIED` for a request that is not
    * allowed, and `INVALID_ARGUMENT` for one with two `Host` headers, because a proxy may have
-   * checked the other one. Load balancers send health checks with any `Host`, so routes without
-   * permissions accept all names.
+   * checked the other one. Load balancers send health checks with any `Host`, so these
+   * accept all names.
    */
-  admit(request: IncomingMessage, isOpenRoute = false): Headers {
-    if (!isOpenRoute) this.#checkHost(request);
+  admit(request: IncomingMessage, isHealthCheck = false): Headers {
+    if (!isHealthCheck) this.checkHost(request);
     const { origin } = request.headers;
     if (origin === undefined) {
-      if (request.headers["sec-fetch-site"] !== "cross-site") return NO_HEADERS;
+      if (!isOfOtherPage(request)) return NO_HEADERS;
       throw new ProglogError(
         "PERMISSION_DENIED",
         "requests from web pages of other sites are not allowed",
       );
     }
+    if (this.#isOwn(request, origin)) return NO_HEADERS;
     const isNamed = this.#origins.has(origin.toLowerCase());
     if (!isNamed && !this.#origins.has("*")) {
       throw new ProglogError(
@@ -77,32 +88,67 @@ export class OriginCheck {
     };
   }
 
-  /**
-   * Throws `PERMISSION_DENIED` for a page that only `*` allows. There is no exception for an origin
-   * that matches `Host`: with `*` every host is accepted, so DNS rebinding could fake that.
-   */
-  requireNamed({ headers: { origin } }: IncomingMessage): void {
-    if (origin === undefined || (origin !== "*" && this.#origins.has(origin.toLowerCase()))) return;
+  /** Throws `PERMISSION_DENIED` for a page that only `*` allows. */
+  requireNamed(request: IncomingMessage): void {
+    const { origin } = request.headers;
+    if (origin === undefined || this.#isOwn(request, origin)) return;
+    if (origin !== "*" && this.#origins.has(origin.toLowerCase())) return;
     const message = `the origin ${quote(origin)} may not create, change or delete topics, because * does not cover that: name it in --http-allow-origin`;
     throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
   }
 
-  #checkHost(request: IncomingMessage): void {
+  /**
+   * Whether this server has served the page. An origin that matches `Host` is not enough: if a wildcard
+   * accepts every host, DNS rebinding can fake that.
+   */
+  #isOwn(request: IncomingMessage, origin: string): boolean {
+    const host = hostOf(request)?.toLowerCase();
+    if (host === undefined || !isAmong(this.#ownHosts, host, request)) return false;
+    const site = request.headers["sec-fetch-site"];
+    if (site !== undefined && site !== "same-origin") return false;
+    if (origin === `${this.#hasTls ? "https" : "http"}://${host}`) return true;
+    // Behind a proxy that terminates TLS, only the browser knows the scheme.
+    return site !== undefined && origin === `https://${host}`;
+  }
+
+  /** The part of `admit` that is about `Host`. */
+  checkHost(request: IncomingMessage): void {
     if (countOf(request.rawHeaders, "host") > 1)
       throw invalid("the request has more than one Host header");
-    const host = parseTarget(request.url ?? "").authority ?? request.headers.host;
+    const host = hostOf(request);
     // Only HTTP/1.0 allows a request without `Host`, and browsers do not use HTTP/1.0.
-    if (host === undefined) return;
-    const name = HOST.exec(host)?.[1]?.toLowerCase().replace(/\.$/, "");
-    if (name !== undefined) {
-      if (LOOPBACK_NAMES.has(name) || this.#allowedHosts(name)) return;
-      if (name === addressOf(request)) return;
-    }
+    if (host === undefined || isAmong(this.#allowedHosts, host, request)) return;
     const sentence =
       `the host ${quote(host)} is not a known name of this server, and may belong to a foreign web ` +
       "page: use the server's address, or allow the name with --http-allow-host";
     throw new ProglogError("PERMISSION_DENIED", sentence, { details: { host } });
   }
+}
+
+function hostOf(request: IncomingMessage): string | undefined {
+  return parseTarget(request.url ?? "").authority ?? request.headers.host;
+}
+
+/** Whether `host`, which may have a port, is one of `hosts` or one that is always accepted. */
+function isAmong(
+  hosts: (name: string) => boolean,
+  host: string,
+  request: IncomingMessage,
+): boolean {
+  const name = HOST.exec(host)?.[1]?.toLowerCase().replace(/\.$/, "");
+  if (name === undefined) return false;
+  return LOOPBACK_NAMES.has(name) || hosts(name) || name === addressOf(request);
+}
+
+/**
+ * Whether a page of another origin has caused a request without `Origin`, as for an image or a frame. A
+ * page of the same site, such as one on another port, may only link here.
+ */
+function isOfOtherPage({ headers }: IncomingMessage): boolean {
+  const site = headers["sec-fetch-site"];
+  return (
+    site === "cross-site" || (site === "same-site" && headers["sec-fetch-dest"] !== "document")
+  );
 }
 
 /** Whether it is a CORS preflight request. */

@@ -1,5 +1,6 @@
 import type { CallKind } from "../base/index.ts";
 import { consumeOne, produceOne } from "./book-routes.ts";
+import { CONSOLE_PATH, isConsolePath } from "./console.ts";
 import { consumeRecords } from "./consume.ts";
 import type { GatewayContext } from "./context.ts";
 import type { Exchange } from "./exchange.ts";
@@ -7,6 +8,7 @@ import {
   deleteGroup,
   describeGroup,
   listGroups,
+  listReaders,
   redriveGroup,
   resetGroup,
   skipRecord,
@@ -16,12 +18,21 @@ import {
   getMetrics,
   getOffsets,
   getOpenApi,
+  getPermissions,
   getReadiness,
   getServers,
+  getStatus,
 } from "./operations.ts";
 import { produceRecords } from "./produce.ts";
 import { search } from "./search.ts";
-import { changeTopic, createTopic, deleteTopic, getTopic, getTopics } from "./topic-routes.ts";
+import {
+  changeTopic,
+  createTopic,
+  deleteTopic,
+  getTopic,
+  getTopics,
+  getTotals,
+} from "./topic-routes.ts";
 import { work } from "./work.ts";
 
 export type Handler = (context: GatewayContext, exchange: Exchange) => Promise<void> | void;
@@ -40,6 +51,10 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/v1/topics/describe", { GET: getTopic }],
   ["/v1/topics/change", { POST: changeTopic }],
   ["/v1/topics/delete", { POST: deleteTopic }],
+  ["/v1/topics/totals", { GET: getTotals }],
+  ["/v1/topics/readers", { GET: listReaders }],
+  ["/v1/status", { GET: getStatus }],
+  ["/v1/permissions", { GET: getPermissions }],
   ["/v1/groups", { GET: listGroups }],
   ["/v1/groups/describe", { GET: describeGroup }],
   ["/v1/groups/reset", { POST: resetGroup }],
@@ -53,7 +68,7 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/openapi.json", { GET: getOpenApi }],
 ]);
 
-/** These can destroy records, so a web page needs an origin that is allowed by name. */
+/** These can destroy records, so a web page needs the server's own origin, or one that is allowed by name. */
 export const TOPIC_CHANGES: ReadonlySet<Handler> = new Set<Handler>([
   createTopic,
   changeTopic,
@@ -63,6 +78,10 @@ export const TOPIC_CHANGES: ReadonlySet<Handler> = new Set<Handler>([
 export function handlerOf(route: Route, method: string): Handler | undefined {
   if (method === "GET" || method === "HEAD") return route.GET;
   return method === "POST" ? route.POST : undefined;
+}
+
+export function isHealthCheck(method: string, path: string): boolean {
+  return (path === "/healthz" || path === "/readyz") && (method === "GET" || method === "HEAD");
 }
 
 /** The value of the header `Allow`. */
@@ -80,6 +99,7 @@ const KINDS: ReadonlyMap<string, CallKind> = new Map(
     .flatMap((path) => METHODS.map((method) => `${method} ${path}`))
     .map((name) => [name, kind(name)]),
 );
+const OF_CONSOLE = kind(`GET ${CONSOLE_PATH}`);
 const OTHER = kind("other");
 
 /**
@@ -87,7 +107,9 @@ const OTHER = kind("other");
  * for all others, because clients can send any number of different paths.
  */
 export function kindOf(method: string, path: string): CallKind {
-  return KINDS.get(`${method} ${path}`) ?? OTHER;
+  return (
+    KINDS.get(`${method} ${path}`) ?? (method === "GET" && isConsolePath(path) ? OF_CONSOLE : OTHER)
+  );
 }
 
 function kind(method: string): CallKind {

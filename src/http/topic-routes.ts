@@ -13,7 +13,12 @@ import {
   quote,
   refuseUnknownFields,
 } from "../api/index.ts";
-import type { JsonObject, TopicSettingsRequest } from "../api/index.ts";
+import type {
+  ControlRequest,
+  JsonObject,
+  ListTopicsRequest,
+  TopicSettingsRequest,
+} from "../api/index.ts";
 import {
   checkNotInternal,
   checkPartitionCount,
@@ -23,10 +28,12 @@ import {
   topicSettingNotices,
 } from "../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../base/index.ts";
-import { describeTopic, failureOf, listTopics } from "../service/index.ts";
+import { describeTopic, failureOf, listTopics, listTotals } from "../service/index.ts";
+import type { ClusterControl } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
+import { snakeCased } from "./groups.ts";
 import { settingsWarnedMax } from "./limits.ts";
 
 const OF_CHANGE: ReadonlySet<string> = new Set(["partitions", "retention", "settings"]);
@@ -36,11 +43,21 @@ const OF_RETENTION: ReadonlySet<string> = new Set(["ms", "bytes"]);
 
 /** `GET /v1/topics?prefix=&after=&limit=`: the topics that the caller may use, except `default`. */
 export async function getTopics(context: GatewayContext, exchange: Exchange): Promise<void> {
-  const query = readQuery(exchange.search, ["prefix", "after", "limit"]);
-  const limit = asWholeNumber(query.get("limit") ?? "0", "limit");
-  const asked = { prefix: query.get("prefix") ?? "", after: query.get("after") ?? "", limit };
-  const { topics, more } = await listTopics(context.topics, asked, exchange.access);
+  const { topics, more } = await listTopics(context.topics, pageIn(exchange), exchange.access);
   exchange.json(200, { topics: topics.map(topicToJson), more });
+}
+
+/** `GET /v1/topics/totals?prefix=&after=&limit=`: the same with sums in place of partitions, and with `default`. */
+export async function getTotals(context: GatewayContext, exchange: Exchange): Promise<void> {
+  const { topics, more } = await listTotals(context.topics, pageIn(exchange), exchange.access);
+  const json = topics.map(({ settings, ...totals }) => ({ ...snakeCased(totals), settings }));
+  exchange.json(200, { topics: json, more });
+}
+
+function pageIn({ search }: Exchange): ListTopicsRequest {
+  const query = readQuery(search, ["prefix", "after", "limit"]);
+  const limit = asWholeNumber(query.get("limit") ?? "0", "limit");
+  return { prefix: query.get("prefix") ?? "", after: query.get("after") ?? "", limit };
 }
 
 /** `GET /v1/topics/describe?topic=`: one topic, as in the list. */
@@ -74,7 +91,12 @@ export async function changeTopic(context: GatewayContext, exchange: Exchange): 
   const name = nameIn(exchange);
   const body = await readFields(context, exchange, OF_CHANGE);
   const request = readRequest(name, body);
-  await ask(context, exchange, "SetTopic", request);
+  const retention = name === DEFAULT_TOPIC ? retentionIn(request) : undefined;
+  if (retention === undefined) await ask(context, exchange, "SetTopic", request);
+  else
+    await send(context, exchange, (control) =>
+      control.ask("SetRetention", retention, exchange.access),
+    );
   exchange.json(200, { changed: name, ...warningsOf(request) });
 }
 
@@ -86,22 +108,50 @@ export async function deleteTopic(context: GatewayContext, exchange: Exchange): 
   exchange.json(200, { deleted: name });
 }
 
-async function ask(
-  { control, topics }: GatewayContext,
+function ask(
+  context: GatewayContext,
   exchange: Exchange,
   method: "CreateTopic" | "SetTopic" | "DeleteTopic",
   request: TopicSettingsRequest,
 ): Promise<void> {
+  const row = CONTROL_METHODS[method];
+  if (row.scope === "topic" && !row.allowsInternal) checkNotInternal(request.name, context.topics);
+  return send(context, exchange, (control) => control.ask(method, request, exchange.access));
+}
+
+async function send(
+  { control, topics }: GatewayContext,
+  exchange: Exchange,
+  change: (control: ClusterControl) => Promise<unknown>,
+): Promise<void> {
   if (control === undefined) {
     throw new ProglogError("UNKNOWN_METHOD", "this server cannot change topics");
   }
-  const row = CONTROL_METHODS[method];
-  if (row.scope === "topic" && !row.allowsInternal) checkNotInternal(request.name, topics);
   // From now on, only the control knows whether something was changed.
   exchange.proposed = true;
-  await control.ask(method, request, exchange.access);
+  await change(control);
   // The next request to this server should see the change. It is committed even if this fails.
   if (!topics.isLeading) await topics.readBarrier(exchange.signal).catch(failureOf);
+}
+
+/** The change as `default` takes it, where 0 is no limit. Undefined unless it changes only the retention. */
+function retentionIn({
+  partitions,
+  settings,
+}: TopicSettingsRequest): ControlRequest<"SetRetention"> | undefined {
+  const { "retention.ms": ms, "retention.bytes": bytes, ...others } = settings;
+  if (partitions > 1 || Object.keys(others).length > 0 || (ms ?? bytes) === undefined)
+    return undefined;
+  const limitOf = (text: string | undefined, name: string): number | undefined => {
+    if (text === undefined) return undefined;
+    if (text === "0")
+      throw invalid(`${name} of "${DEFAULT_TOPIC}" must be above 0, or -1 for no limit`);
+    return text === "" || text === "-1" ? 0 : asWholeNumber(text, name);
+  };
+  return {
+    retentionMs: limitOf(ms, "retention.ms"),
+    retentionBytes: limitOf(bytes, "retention.bytes"),
+  };
 }
 
 /** Names the settings that are stored without an effect. */

@@ -211,6 +211,10 @@ export class ClusterLog {
     return reader;
   }
 
+  get retention(): Replica["retention"] {
+    return this.#replica.retention;
+  }
+
   get reclaimStatus(): ReclaimStatus {
     return this.#replica.reclaimStatus;
   }

@@ -85,6 +85,7 @@ async function readCommitted<T>(
   const cached = log.readCached(offset, 1);
   const plain = cached === undefined ? undefined : asPlainRun(cached);
   const encoded = plain && recordOf(plain, offset, encode);
+  source.countRead(1);
   if (encoded !== undefined) return encoded;
   for (let next = offset; next < log.highWatermark;) {
     const { found, endOffset, isLarge } = await all.recordReads.run(async () => {

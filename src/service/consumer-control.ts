@@ -92,6 +92,7 @@ export interface ConsumerTable {
   readonly names: Iterable<string>;
   /** Empty if no consumer has the name. Includes groups whose creation is not committed yet. */
   topicsOf(group: string): readonly string[];
+  namesReading(topic: string): readonly string[];
   summary(key: ConsumerKey): ConsumerSummary | undefined;
   describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined;
   /** Rejects with `GROUP_IN_USE` while the group has leases or polls, as `delete` does. */

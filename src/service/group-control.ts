@@ -13,6 +13,7 @@ type Answered<Name extends keyof ControlMethods> = Promise<ControlMethods[Name][
  */
 export interface GroupControl {
   list(request: Asked<"ListGroups">, access?: CallAccess): Answered<"ListGroups">;
+  readers(request: Asked<"ListReaders">, access?: CallAccess): Answered<"ListReaders">;
   describe(request: Asked<"DescribeGroup">, access?: CallAccess): Answered<"DescribeGroup">;
   reset(request: Asked<"ResetGroup">, access?: CallAccess): Answered<"ResetGroup">;
   delete(request: Asked<"DeleteGroup">, access?: CallAccess): Answered<"DeleteGroup">;

@@ -18,6 +18,7 @@
  * and the implementation of the topics (`replica`).
  */
 export type { CallAccess, Caller, GroupClaims } from "./access/call-access.ts";
+export { permissionsOf } from "./access/client-permissions.ts";
 export { Gate } from "./access/gate.ts";
 export {
   type KafkaApiName,
@@ -51,7 +52,7 @@ export { type ExternalPort, serversFrom } from "./external-port.ts";
 export { failureOf, refusalOf } from "./failures.ts";
 export type { GroupControl } from "./group-control.ts";
 export { Linked, LinkedList } from "./linked-list.ts";
-export { describeTopic, listTopics } from "./list-topics.ts";
+export { describeTopic, listTopics, listTotals } from "./list-topics.ts";
 export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
 export {

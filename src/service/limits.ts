@@ -103,3 +103,7 @@ export const searchesWaitingPerSubjectMax = 64;
 
 /** Single records that share a proposal. The log does not split them, so this bounds their batch. */
 export const recordRunBytesMax: number = 16 * KiB;
+/** Topics of a list whose permissions are checked in one turn of the event loop. */
+export const topicChecksPerTurn = 256;
+/** Subjects for which the server remembers the topics that lists hide from them, in a byte for each topic. */
+export const listSubjectsMax = 64;

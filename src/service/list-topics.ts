@@ -1,39 +1,102 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { ListTopicsRequest, TopicPage } from "../api/index.ts";
-import { DEFAULT_TOPIC, ProglogError, unknownTopic } from "../base/index.ts";
-import type { TopicInfo } from "../base/index.ts";
+import {
+  DEFAULT_TARGET,
+  DEFAULT_TOPIC,
+  DEFAULT_TOPIC_ID,
+  isInternalTopic,
+  ProglogError,
+  unknownTopic,
+} from "../base/index.ts";
+import type { TopicInfo, TopicTotals, TopicTotalsPage } from "../base/index.ts";
+import type { CallAccess } from "./access/call-access.ts";
 import * as limits from "./limits.ts";
-import type { Access } from "./targets.ts";
+import { findPartition } from "./targets.ts";
 import { TopicIds } from "./topic-ids.ts";
 import type { ListedTopic, Topics } from "./topics.ts";
 
-/** Topics whose permissions are checked in one turn of the event loop. */
-const CHECKS_PER_TURN = 256;
+/** The permission of a list; undefined without access control. */
+type ListAccess = Pick<CallAccess, "allows" | "hiddenAmong"> | undefined;
+
+/** The size of a topic in an answer without its texts, and that of a partition. */
+const TOPIC_BYTES = 64;
+const PARTITION_BYTES = 32;
 
 /** The topics that a caller may use, in the order of their names. */
 export async function listTopics(
   from: Topics,
-  { prefix, after, limit }: ListTopicsRequest,
-  access: Access,
+  request: ListTopicsRequest,
+  access: ListAccess,
 ): Promise<TopicPage> {
-  const count = Math.min(limit || limits.topicsListedMax, limits.topicsListedMax);
+  const { found, more } = await findPage(from.listed.sorted, request, access, PARTITION_BYTES);
   const ids = new TopicIds(from.servers().clusterId);
-  const removed = from.reclaimStatus;
-  const topics: TopicInfo[] = [];
+  return { topics: found.map((topic) => describe(topic, ids)), more, ...from.reclaimStatus };
+}
+
+/** The same with sums in place of partitions, and with `default`. */
+export async function listTotals(
+  from: Topics,
+  request: ListTopicsRequest,
+  access: ListAccess,
+): Promise<TopicTotalsPage> {
+  const { found, more } = await findPage(from.listed.sorted, request, access, 0);
+  const ids = new TopicIds(from.servers().clusterId);
+  const topics = found.map((topic) => totalsOf(topic, ids));
+  const isWanted = DEFAULT_TOPIC > request.after && DEFAULT_TOPIC.startsWith(request.prefix);
+  const at = firstIndex(found, (name) => name > DEFAULT_TOPIC);
+  const isOnLaterPage = more && at === found.length;
+  if (!isWanted || isOnLaterPage || access?.allows(DEFAULT_TOPIC) === false)
+    return { topics, more };
+  topics.splice(at, 0, totalsOfDefault(from, ids));
+  const count = countOf(request);
+  return { topics: topics.slice(0, count), more: more || topics.length > count };
+}
+
+function countOf({ limit }: ListTopicsRequest): number {
+  return Math.min(limit || limits.topicsListedMax, limits.topicsListedMax);
+}
+
+async function findPage(
+  sorted: readonly ListedTopic[],
+  request: ListTopicsRequest,
+  access: ListAccess,
+  partitionBytes: number,
+): Promise<{ readonly found: readonly ListedTopic[]; readonly more: boolean }> {
+  const { prefix, after } = request;
+  const start = firstIndex(sorted, (name) => name > after && name >= prefix);
+  const end = firstIndex(sorted, (name) => name > prefix && !name.startsWith(prefix));
+  const found: ListedTopic[] = [];
+  let hidden = access?.hiddenAmong(sorted);
   let bytes = 0;
-  for (let last = after; ;) {
-    const next = firstAfter(from.listed.all, last, prefix);
-    for (const topic of next) {
-      if (access?.allows(topic.name) === false) continue;
-      bytes += describedBytes(topic);
-      const isFull = topics.length === count || bytes > limits.topicsListedBytesMax;
-      if (isFull && topics.length > 0) return { topics, more: true, ...removed };
-      topics.push(describe(topic, ids));
+  let checks = 0;
+  for (let at = start; at < end; at++) {
+    if (hidden?.[at] === 1) continue;
+    const topic = sorted[at] as ListedTopic;
+    if (access !== undefined && ++checks % limits.topicChecksPerTurn === 0) {
+      await nextTurn();
+      hidden = access.hiddenAmong(sorted);
     }
-    if (next.length < CHECKS_PER_TURN) return { topics, more: false, ...removed };
-    last = (next.at(-1) as ListedTopic).name;
-    await nextTurn();
+    if (hidden !== undefined && access?.allows(topic.name) === false) {
+      hidden[at] = 1;
+      continue;
+    }
+    bytes += textBytes(topic) + partitionBytes * topic.partitionCount;
+    const isFull = found.length === countOf(request) || bytes > limits.topicsListedBytesMax;
+    if (isFull && found.length > 0) return { found, more: true };
+    found.push(topic);
   }
+  return { found, more: false };
+}
+
+/** The first topic whose name passes a test that all later ones pass too; the length if there is none. */
+function firstIndex(sorted: readonly ListedTopic[], passes: (name: string) => boolean): number {
+  let low = 0;
+  for (let high = sorted.length; low < high;) {
+    const middle = (low + high) >>> 1;
+    if (passes((sorted[middle] as ListedTopic).name)) high = middle;
+    else low = middle + 1;
+  }
+  return low;
 }
 
 /** One topic of the list, with every change that was acknowledged before. Rejects with `UNKNOWN_LOG`. */
@@ -52,33 +115,42 @@ export async function describeTopic(
   return describe(topic, new TopicIds(from.servers().clusterId));
 }
 
-/**
- * The first topics after a name, in the order of names. There may be 100,000 topics, so they are not
- * all sorted.
- */
-function firstAfter(topics: Iterable<ListedTopic>, after: string, prefix: string): ListedTopic[] {
-  let first: ListedTopic[] = [];
-  let end: string | undefined;
-  const sortFirst = (): void => {
-    first.sort((a, b) => (a.name < b.name ? -1 : 1));
-    first = first.slice(0, CHECKS_PER_TURN);
-  };
-  for (const topic of topics) {
-    const { name } = topic;
-    const isLater = end !== undefined && name >= end;
-    if (name <= after || isLater || !name.startsWith(prefix)) continue;
-    if (first.push(topic) < 2 * CHECKS_PER_TURN) continue;
-    sortFirst();
-    end = first.at(-1)?.name;
-  }
-  sortFirst();
-  return first;
+function textBytes({ name, settings }: ListedTopic): number {
+  const text = Object.entries(settings).reduce((sum, pair) => sum + pair.join("").length + 8, 0);
+  return TOPIC_BYTES + name.length + text;
 }
 
-/** The approximate size of a topic in an answer. */
-function describedBytes({ name, settings, partitions }: ListedTopic): number {
-  const text = Object.entries(settings).reduce((sum, pair) => sum + pair.join("").length + 8, 0);
-  return 64 + name.length + text + 32 * partitions.length;
+function totalsOf(topic: ListedTopic, ids: TopicIds): TopicTotals {
+  let records = 0;
+  let appendedRecords = 0;
+  let sizeBytes = 0;
+  for (const { lowestOffset, nextOffset, appendedBytes, removedBytes } of topic.partitions) {
+    records += nextOffset - lowestOffset;
+    appendedRecords += nextOffset;
+    sizeBytes += Math.max(0, appendedBytes - removedBytes);
+  }
+  const { name, settings, partitionCount: partitions } = topic;
+  const isInternal = isInternalTopic(topic);
+  const id = ids.of(topic.id);
+  return { name, id, settings, isInternal, partitions, records, appendedRecords, sizeBytes };
+}
+
+function totalsOfDefault(from: Topics, ids: TopicIds): TopicTotals {
+  const { lowestOffset, highWatermark } = findPartition(from, DEFAULT_TARGET);
+  const { retentionMs, retentionBytes } = from.retention;
+  return {
+    name: DEFAULT_TOPIC,
+    id: ids.of(DEFAULT_TOPIC_ID),
+    settings: {
+      ...(retentionMs > 0 && { "retention.ms": String(retentionMs) }),
+      ...(retentionBytes > 0 && { "retention.bytes": String(retentionBytes) }),
+    },
+    isInternal: false,
+    partitions: 1,
+    records: highWatermark - lowestOffset,
+    appendedRecords: highWatermark,
+    sizeBytes: null,
+  };
 }
 
 function describe(topic: ListedTopic, ids: TopicIds): TopicInfo {

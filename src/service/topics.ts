@@ -1,4 +1,4 @@
-import type { Offsets } from "../api/index.ts";
+import type { Offsets, RetentionSettings } from "../api/index.ts";
 import type {
   AppendAnswer,
   AppendedBatch,
@@ -78,6 +78,9 @@ export interface Topics {
   /** Whether this server is the leader, and can decide appends. */
   readonly isLeading: boolean;
 
+  /** The retention of `default`, which has no settings; 0: no limit. */
+  readonly retention: RetentionSettings;
+
   /** The removed records on this server's disk. */
   readonly reclaimStatus: ReclaimStatus;
 }
@@ -89,6 +92,8 @@ export interface Topics {
 export interface TopicList {
   /** In the order of their creation. */
   readonly all: Iterable<ListedTopic>;
+  /** In the order of their names. The same array until a topic is created or deleted. */
+  readonly sorted: readonly ListedTopic[];
   readonly names: Iterable<string>;
   named(name: string): ListedTopic | undefined;
   withId(id: number): ListedTopic | undefined;

@@ -11,10 +11,13 @@ import * as limits from "./limits.ts";
 import type { AnswerRoom } from "./memory/answer-room.ts";
 import { processMeter } from "./memory/meter.ts";
 import type { Holding, Meter } from "./memory/meter.ts";
+import type { Tails } from "./tails/tails.ts";
 
 export interface WorkCallsOptions {
   /** Default: `Work` is refused with `UNKNOWN_METHOD`. */
   readonly work?: WorkControl | undefined;
+  /** Counts the leased records as read. */
+  readonly tails?: Pick<Tails, "onRead"> | undefined;
   readonly gate?: Gate | undefined;
   readonly meter?: Meter | undefined;
   readonly clock?: Pick<Clock, "monotonic"> | undefined;
@@ -43,6 +46,7 @@ export function isPoll({ results, waitMs, maxLeases }: WorkRequest): boolean {
 /** The calls of workers at one port. */
 export class WorkCalls {
   readonly #control: WorkControl | undefined;
+  readonly #tails: WorkCallsOptions["tails"];
   readonly #gate: Gate | undefined;
   readonly #meter: Meter;
   readonly #clock: Pick<Clock, "monotonic">;
@@ -50,8 +54,15 @@ export class WorkCalls {
   #stopped: ProglogError | undefined;
   #largeAnswerAtMs = -Infinity;
 
-  constructor({ work, gate, meter = processMeter(), clock = systemClock }: WorkCallsOptions) {
+  constructor({
+    work,
+    tails,
+    gate,
+    meter = processMeter(),
+    clock = systemClock,
+  }: WorkCallsOptions) {
     this.#control = work;
+    this.#tails = tails;
     this.#gate = gate;
     this.#meter = meter;
     this.#clock = clock;
@@ -126,6 +137,7 @@ export class WorkCalls {
       // Results may have been applied, so `notAppended` must not be set.
       if (refusal !== undefined) throw new ProglogError(refusal.code, refusal.message);
       if (response.leases.length > 0 && request.requestId === "") signal().throwIfAborted();
+      this.#tails?.onRead(response.leases.reduce((sum, { records }) => sum + records.length, 0));
       return encode(response);
     };
     const bytes = recordBytesOf(response);

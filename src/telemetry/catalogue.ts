@@ -45,6 +45,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("appends_forwarded_total", "Appends that this server forwarded to the leader."),
   counter("forwarded_appends_total", "Appends that other servers forwarded to this one."),
   gauge("appends_in_flight", "Appends in progress."),
+  counter("read_records_total", "Records sent to readers and workers, over any protocol."),
   seconds("read_duration_seconds", "Duration of reads from the disk."),
   counter("reads_total", "Reads of the log, from memory or from disk.", ["from"]),
 

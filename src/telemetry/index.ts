@@ -25,4 +25,5 @@
  */
 export { DEFINITIONS } from "./catalogue.ts";
 export type { LineSink } from "./line-writer.ts";
+export type { Series } from "./registry.ts";
 export { startTelemetry, type Telemetry, type TelemetryOptions } from "./telemetry.ts";

@@ -58,6 +58,9 @@ export class Registry {
     this.#refreshers.push(refresh);
   }
 
+  /** The series of one metric as they are, without the callbacks of a collection. */
+  readonly read = (name: string): readonly Series[] => this.#metrics.get(name)?.all() ?? [];
+
   /** Sorted by name, so that two collections can be compared. */
   collect(): Metric[] {
     for (const refresh of this.#refreshers) refresh();

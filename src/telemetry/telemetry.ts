@@ -49,6 +49,8 @@ export interface Telemetry {
   readonly observesCalls: boolean;
   /** Returns the content of `/metrics`; undefined without metrics. */
   readonly render: (() => string) | undefined;
+  /** The series of one metric, also if metrics are not exported. Gauges of `onCollect` may be outdated. */
+  readonly read: Registry["read"];
   /** Continues a trace that another server has begun; undefined without tracing. */
   resumeTrace(traceparent: string, name: string): Span | undefined;
   /** The callback runs before each collection of the metrics. */
@@ -79,6 +81,7 @@ export function startTelemetry(options: TelemetryOptions): Telemetry {
     observer: { log, count, gauge, measure, begin },
     observesCalls: true,
     render,
+    read: registry.read,
     resumeTrace: (traceparent, name) => tracing?.resume(traceparent, name),
     onCollect: (refresh) => registry.onCollect(refresh),
     close: async () => {
@@ -90,7 +93,7 @@ export function startTelemetry(options: TelemetryOptions): Telemetry {
   };
 }
 
-/** Without metrics and traces. Calls are reported only if the access log is enabled. */
+/** Exports no metrics and traces. Calls are reported only if the access log is enabled. */
 function withoutMeasures(
   options: TelemetryOptions,
   registry: Registry,
@@ -98,19 +101,14 @@ function withoutMeasures(
   log: CallObserver["log"],
 ): Telemetry {
   const calls = callsOf(options, registry, logger, undefined);
-  const nothing = (): void => undefined;
+  const { count, gauge, measure, read } = registry;
   return {
-    observer: {
-      log,
-      count: nothing,
-      gauge: nothing,
-      measure: nothing,
-      begin: (kind, facts) => calls.begin(kind, facts),
-    },
+    observer: { log, count, gauge, measure, begin: (kind, facts) => calls.begin(kind, facts) },
+    read,
     observesCalls: options.accessLog !== "off" && logger !== undefined,
     render: undefined,
     resumeTrace: () => undefined,
-    onCollect: nothing,
+    onCollect: () => undefined,
     close: () => {
       logger?.flush();
       return Promise.resolve();

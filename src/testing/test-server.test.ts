@@ -18,6 +18,7 @@ describe("a server for tests", () => {
       assert.equal(text((await client.read(offset)).value), "hello");
       const answer = await fetch(`${server.httpUrl}/v1/records`);
       assert.match(await answer.text(), /"value":"hello"/);
+      assert.equal(server.consoleUrl, `${server.httpUrl}/console/`);
       const { dataDir } = server.agent;
       assert.ok(existsSync(dataDir));
       await server.close();

@@ -40,6 +40,8 @@ export interface TestServer extends AsyncDisposable {
   readonly address: string;
   /** The HTTP address, for `connect` of `proglog/browser`. */
   readonly httpUrl: string;
+  /** The console, to look at the records of a test in a browser. */
+  readonly consoleUrl: string;
   /** The address for Kafka's clients, as in `new Kafka({ brokers: [server.kafka] })`. */
   readonly kafka: string;
   readonly agent: Agent;
@@ -76,6 +78,7 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
       bindAddr: "127.0.0.1:0",
       rpcPort: 0,
       httpPort: "auto",
+      console: true,
       // To the agent 0 means no port, and to `listen` a free one.
       kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
       kafkaCreateTopics: true,
@@ -111,6 +114,10 @@ class RunningServer implements TestServer {
 
   get httpUrl(): string {
     return `http://${this.agent.httpAddress ?? this.agent.rpcAddress}`;
+  }
+
+  get consoleUrl(): string {
+    return this.agent.consoleUrl ?? "";
   }
 
   get kafka(): string {

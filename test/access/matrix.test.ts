@@ -41,7 +41,7 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^\/log\.v1\.Log\/(Consume\w*|Work|Search)$/, "consume"],
   [/^\/log\.v1\.Log\/(GetServers|GetOffsets|ListTopics)$/, "use"],
   [/^\/grpc\.health\./, "nothing"],
-  [/^\/cluster\.v1\.Cluster\/(ListGroups|DescribeGroup)$/, "see groups"],
+  [/^\/cluster\.v1\.Cluster\/(ListGroups|ListReaders|DescribeGroup)$/, "see groups"],
   [/^\/cluster\.v1\.Cluster\/(ResetGroup|DeleteGroup|RedriveGroup|SkipRecord)$/, "change groups"],
   [/^\/grpc\.reflection\./, "administer"],
   [/^POST \/(v1\/records)?$/, "produce"],
@@ -49,10 +49,13 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
   [/^POST \/v1\/topics/, "administer"],
   [/^POST \/v1\/groups\//, "change groups"],
   [/^(GET|HEAD) (\/|\/v1\/records)$/, "consume"],
-  [/^(GET|HEAD) \/(v1\/servers|v1\/offsets|v1\/topics(\/describe)?|openapi\.json)$/, "use"],
-  [/^(GET|HEAD) \/v1\/groups(\/describe)?$/, "see groups"],
-  [/^(GET|HEAD) \/metrics$/, "monitor"],
-  [/^(GET|HEAD) \/(healthz|readyz)$/, "nothing"],
+  [
+    /^(GET|HEAD) \/(v1\/servers|v1\/offsets|v1\/topics(\/describe|\/totals)?|openapi\.json)$/,
+    "use",
+  ],
+  [/^(GET|HEAD) \/v1\/(groups(\/describe)?|topics\/readers)$/, "see groups"],
+  [/^(GET|HEAD) \/(metrics|v1\/status)$/, "monitor"],
+  [/^(GET|HEAD) \/(healthz|readyz|v1\/permissions)$/, "nothing"],
 ];
 
 const POLICY = `${BOOK_POLICY}p, writer, *, produce
@@ -132,13 +135,26 @@ async function ask(address: string, name: string, agent: HttpsAgent): Promise<Ou
 describe("permissions", () => {
   const folder = mkdtempSync(join(tmpdir(), "proglog-access-"));
   const started: { agent?: Agent; shown?: ReadonlyMap<string, Shown> } = {};
-  const { ListGroups, DescribeGroup, ResetGroup, DeleteGroup, RedriveGroup, SkipRecord } =
-    CLUSTER_METHODS;
+  const {
+    ListGroups,
+    ListReaders,
+    DescribeGroup,
+    ResetGroup,
+    DeleteGroup,
+    RedriveGroup,
+    SkipRecord,
+  } = CLUSTER_METHODS;
   const methods = [
     ...new GrpcServer({ tails: new Tails(new MemoryCommitLog()) }).methods,
-    ...[ListGroups, DescribeGroup, ResetGroup, DeleteGroup, RedriveGroup, SkipRecord].map(
-      ({ path }) => path,
-    ),
+    ...[
+      ListGroups,
+      ListReaders,
+      DescribeGroup,
+      ResetGroup,
+      DeleteGroup,
+      RedriveGroup,
+      SkipRecord,
+    ].map(({ path }) => path),
   ];
   const routes = [...ROUTES].flatMap(([path, route]) =>
     [...Object.keys(route), ...(route.GET === undefined ? [] : ["HEAD"])].map(

@@ -151,6 +151,7 @@ const ROWS: Record<
     allowed: CLIENTS,
     attempts: [
       http("GET /healthz"),
+      http("GET /v1/permissions"),
       http("GET /readyz"),
       asking(kafka.API_VERSIONS, 0, {}),
       asking(kafka.SASL_HANDSHAKE, 1, { mechanism: "PLAIN" }),
@@ -174,6 +175,7 @@ const ROWS: Record<
       log("ListTopics", Buffer.alloc(0)),
       http("GET /v1/servers"),
       http("GET /v1/topics"),
+      http("GET /v1/topics/totals"),
       http("GET /openapi.json"),
       listing("cluster", "describe"),
       asking(kafka.DESCRIBE_CONFIGS, 4, { resources: [{ ...resource, resourceType: 32 }] }),
@@ -328,6 +330,8 @@ const ROWS: Record<
       control("DescribeGroup", { group: "billing" }),
       http("GET /v1/groups", undefined, "billing"),
       http("GET /v1/groups/describe?group=billing"),
+      control("ListReaders", { topics: ["orders"] }, "billing"),
+      http("GET /v1/topics/readers?topics=orders", undefined, "billing"),
       asking(kafka.LIST_GROUPS, 2, {}, "billing"),
       asking(kafka.DESCRIBE_GROUPS, 2, { groups: ["billing"] }),
       asking(kafka.OFFSET_FETCH, 5, { groupId: "billing", topics: null }, "orders"),
@@ -364,7 +368,7 @@ const ROWS: Record<
   monitor: {
     allowed: ["ops", "watcher"],
     // The topic of a query does not change what is checked.
-    attempts: [http("GET /metrics"), http("GET /metrics?topic=orders")],
+    attempts: [http("GET /metrics"), http("GET /metrics?topic=orders"), http("GET /v1/status")],
   },
   administerCluster: {
     allowed: ["ops"],

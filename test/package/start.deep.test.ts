@@ -37,6 +37,11 @@ describe("npm start", () => {
     secondSession(server.http ?? "no HTTP");
     const again = spawnSync("curl", ["-s", `${server.grpc}/?offset=1`], { encoding: "utf8" });
     assert.deepEqual(JSON.parse(again.stdout), { record: { value: "BA==", offset: 1 } });
+    const visit = await fetch(`http://${server.http}/`, {
+      headers: { accept: "application/xhtml+xml" },
+    });
+    assert.match(await visit.text(), /<script[^>]+\/console\/assets\//);
+    assert.ok(server.stderr().includes(`console: ${visit.url}\n`), server.stderr());
     assert.equal(await server.end("SIGTERM"), 0, server.stderr());
   });
 });

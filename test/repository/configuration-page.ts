@@ -46,6 +46,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "advertiseGossipAddr",
     "advertiseExternalAddr",
     "advertiseKafkaAddr",
+    "console",
     "httpAllowOrigin",
     "httpAllowHost",
   ],

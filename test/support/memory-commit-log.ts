@@ -51,6 +51,7 @@ interface Proposal {
  */
 export class MemoryCommitLog implements Topics {
   readonly listed: Topics["listed"] = new TopicTable();
+  readonly retention: Topics["retention"] = { retentionBytes: 0, retentionMs: 0 };
   readonly isLeading = true;
   readonly reclaimStatus: Topics["reclaimStatus"] = {
     reclaimableBytes: 0,

@@ -79,6 +79,8 @@ const server = await startTestServer();
 assert.deepEqual(await server.client().produce({ value }).then((answer) => answer.offset), 0);
 const page = connectByHttp(server.httpUrl);
 assert.deepEqual(Buffer.from((await page.read(0)).value), Buffer.from(value));
+const [script] = /\\/console\\/assets\\/[^"]+\\.js/.exec(await (await fetch(server.consoleUrl)).text());
+assert.equal((await fetch(server.httpUrl + script, { method: "HEAD" })).headers.get("content-encoding"), "gzip");
 await server.close();
 
 assert.equal(typeof startAgent, "function");

@@ -36,6 +36,8 @@ config:
   # Deletes the oldest records of all topics above this size, whatever their own retention is. Default: no limit. Keep
   # it well below persistence.size: docs/operations.md, "Limit the size of all topics".
   # retention-total-bytes: 7GiB
+  # Serves the console on the RPC port, under /console.
+  # console: true
   log-level: info
   log-format: json
   access-log: "off"

@@ -1,4 +1,5 @@
-import type { ArchiveStatus, Observer, ProglogError } from "../../base/index.ts";
+import type { ClusterStatus } from "../../api/index.ts";
+import type { ArchiveStatus, Observer, ProglogError, StatusWarning } from "../../base/index.ts";
 import type { DataDirectory, EntrySource } from "../../log/index.ts";
 import { initialConfiguration } from "../../replica/index.ts";
 import type { Replica, ReplicaTiming, TotalRetentionOptions } from "../../replica/index.ts";
@@ -41,6 +42,8 @@ export interface ClusterOptions {
   readonly lastSource?: EntrySource | undefined;
   /** For the answer to `GetStatus`. */
   readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
+  /** What needs attention on this server. Also for `GetStatus`. */
+  readonly warnings?: ((status: ClusterStatus) => readonly StatusWarning[]) | undefined;
   readonly observer: Observer;
   readonly onFailure: (error: ProglogError) => void;
   /** This server was removed from its cluster. */
@@ -77,7 +80,16 @@ export class Cluster {
 
   private constructor(
     data: DataLog,
-    { status, observer, onRemoved, autopilot, gate, archiveStatus, ports = {} }: ClusterOptions,
+    {
+      status,
+      observer,
+      onRemoved,
+      autopilot,
+      gate,
+      archiveStatus,
+      warnings,
+      ports = {},
+    }: ClusterOptions,
     made: Pick<Cluster, "replica" | "links"> & { readonly addresses: PeerAddresses },
   ) {
     this.replica = made.replica;
@@ -100,6 +112,7 @@ export class Cluster {
       learn: (member) => made.links.links.learn(member),
       groups: () => this.#groups,
       archiveStatus,
+      warnings,
       gate,
       observer,
       clock: ports.clock,

@@ -13,6 +13,7 @@ import type {
   Clock,
   ConfigurationMember,
   Observer,
+  StatusWarning,
   TopicPartition,
 } from "../../base/index.ts";
 import { partitionNamed } from "../../log/index.ts";
@@ -50,6 +51,8 @@ export interface AgentControlDeps {
   readonly groups: () => GroupControl | undefined;
   /** Absent, or returns undefined, without the setting `archive`. */
   readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
+  /** What needs attention on this server. Also for `GetStatus`. */
+  readonly warnings?: ((status: ClusterStatus) => readonly StatusWarning[]) | undefined;
   /** Undefined: every client has all permissions. */
   readonly gate: Gate | undefined;
   readonly observer: Observer;
@@ -104,7 +107,7 @@ export class AgentControl implements ClusterControl {
   readonly ownRemoval: OwnRemoval;
 
   readonly #handlers: Handlers = {
-    GetStatus: () => this.#status(),
+    GetStatus: () => this.ownStatus(),
     TransferLeadership: (request) => this.#transfer(request),
     AddMember: (request) => this.#add(request),
     RemoveMember: (request) => this.#remove(request),
@@ -115,6 +118,7 @@ export class AgentControl implements ClusterControl {
     DeleteBefore: (request) => this.#deleteBefore(request),
     EraseRecords: (request) => this.#erase(request),
     ListGroups: (request, access) => this.#groups.list(request, access),
+    ListReaders: (request, access) => this.#groups.readers(request, access),
     DescribeGroup: (request, access) => this.#groups.describe(request, access),
     ResetGroup: (request, access) => this.#groups.reset(request, access),
     DeleteGroup: (request, access) => this.#groups.delete(request, access),
@@ -253,6 +257,13 @@ export class AgentControl implements ClusterControl {
     const groups = this.#deps.groups();
     if (groups !== undefined) return groups;
     throw new ProglogError("UNAVAILABLE", "the server is starting: retry", { notAppended: true });
+  }
+
+  /** The answer to `GetStatus` as this server knows it. */
+  ownStatus(): ClusterStatus {
+    const status = this.#status();
+    const warnings = this.#deps.warnings?.(status) ?? [];
+    return warnings.length === 0 ? status : { ...status, warnings };
   }
 
   #status(): ClusterStatus {

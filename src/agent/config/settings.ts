@@ -34,6 +34,8 @@ export interface AgentConfig {
   readonly kafkaGroupDelay: number;
   /** Empty: Kafka's clients need no password. */
   readonly kafkaUsersFile: string;
+  /** Serve the console under `/console`. */
+  readonly console: boolean;
   readonly httpAllowOrigin: readonly string[];
   /** Host names in lower case, without port; `*` accepts all. */
   readonly httpAllowHost: readonly string[];
@@ -225,9 +227,15 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     fallback: () => limits.groupInitialDelayMs,
     fallbackText: "3s",
   },
+  console: {
+    description: "serve the console, a web page for topics, records and groups, under /console",
+    schema: values.flag,
+    fallback: () => false,
+  },
   httpAllowOrigin: {
     argument: "<origins>",
-    description: "origins of web pages that may use the HTTP API, separated by commas; *: all",
+    description:
+      "other origins of web pages that may use the HTTP API, separated by commas; *: all",
     schema: values.origins,
     fallback: () => [],
     fallbackText: "none",

@@ -1,9 +1,11 @@
 import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
+import { commandExists, skipUnless } from "../../../test/support/require.ts";
 import { beginCli, FREE_PORTS, runCli } from "../../../test/support/server.ts";
 import { identityOf } from "../../auth/index.ts";
 
@@ -43,6 +45,37 @@ describe("certs", () => {
     assert.equal(statSync(join(dir, "root-key.pem")).mode & 0o777, 0o600);
     assert.ok(Date.parse(read("root.pem").validTo) - Date.now() < 2 * 86_400_000);
   });
+
+  test(
+    "browser writes a file that OpenSSL opens with the printed password only",
+    skipUnless(commandExists("openssl"), "the program openssl"),
+    async (t) => {
+      const dir = makeFolder(t);
+      const certs = (...args: string[]) => runCli(["certs", ...args, "--dir", dir]);
+      const missing = await certs("browser", "--name", "a b");
+      assert.deepEqual(
+        [missing.code, missing.stderr.includes("certs issue --kind client")],
+        [78, true],
+      );
+      await certs("init");
+      assert.equal((await certs("browser", "--name", "ca")).code, 78);
+      await certs("issue", "--kind", "client", "--name", "a b");
+      const read = (name: string): string => readFileSync(join(dir, name), "utf8");
+      // As with an intermediate certificate.
+      writeFileSync(join(dir, "a_b.pem"), read("a_b.pem") + read("ca.pem"));
+      await certs("browser", "--name", "a b");
+      const { stdout } = await certs("browser", "--name", "a b", "--json");
+      const { file, password } = JSON.parse(stdout) as { file: string; password: string };
+      assert.deepEqual([file, statSync(file).mode & 0o777], [join(dir, "a_b.p12"), 0o600]);
+      const open = (given: string) =>
+        spawnSync("openssl", ["pkcs12", "-in", file, "-nodes", "-passin", `pass:${given}`], {
+          encoding: "utf8",
+        });
+      const blocks = open(password).stdout.match(/-----BEGIN[^]+?END [A-Z ]+-----\n/g);
+      assert.equal(blocks?.join(""), read("a_b.pem") + read("a_b-key.pem"));
+      assert.match(open("wrong").stderr, /mac verify error/i);
+    },
+  );
 
   test("--host accepts lists, URLs and capital letters", async (t) => {
     const dir = makeFolder(t);
@@ -131,6 +164,8 @@ describe("dev --secure", () => {
     const [, words = ""] = await run.says(/to connect as root: export (.+)$/m);
     const [, address = ""] = await run.says(/grpc (\S+),/);
     await run.says(/try: curl -X POST --cacert \S+ --cert \S+ --key \S+ https:/);
+    await run.says(/to be root in a browser: import \S+root\.p12 with the password \w{24},/);
+    await run.says(new RegExp(`console: https://${address}/console/$`, "m"));
     const variables = words.split(" ").map((word) => word.split("=") as [string, string]);
     const env = Object.fromEntries(variables);
     const client = ["--address", address, "--timeout", "20"];

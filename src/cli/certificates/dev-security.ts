@@ -2,7 +2,7 @@ import { writeFile } from "node:fs/promises";
 import { hostname } from "node:os";
 import * as path from "node:path";
 import type { AgentConfig } from "../../agent/index.ts";
-import { initAuthority, issueFromFiles } from "./files.ts";
+import { initAuthority, issueFromFiles, writeBrowserFile } from "./files.ts";
 import type { CertificateFiles } from "./files.ts";
 
 const HOSTS = ["localhost", "127.0.0.1", "::1"];
@@ -21,6 +21,8 @@ export interface DevSecurity {
   readonly variables: string;
   /** Options that do the same for curl. */
   readonly curl: string;
+  /** What a browser needs for the same. */
+  readonly browser: string;
 }
 
 /**
@@ -40,6 +42,7 @@ export async function makeDevSecurity(
   });
   const root = await issueFromFiles(folder, { kind: "client", name: "root", days: DAYS });
   await issueFromFiles(folder, { kind: "client", name: "nobody", days: DAYS });
+  const { file, password } = await writeBrowserFile(folder, "root");
   const peers = new Map<string, CertificateFiles>();
   for (const name of names) {
     const issued = { kind: "peer", name, days: DAYS, clusterName: DEV_CLUSTER_NAME } as const;
@@ -68,5 +71,6 @@ export async function makeDevSecurity(
       `PROGLOG_TLS_KEY_FILE=${root.key}`,
     ].join(" "),
     curl: `--cacert ${ca.cert} --cert ${root.cert} --key ${root.key}`,
+    browser: `import ${file} with the password ${password}, and trust the authority ${ca.cert}`,
   };
 }

@@ -1,8 +1,9 @@
-import { mkdir, readFile, writeFile } from "node:fs/promises";
+import { mkdir, readFile, rm, writeFile } from "node:fs/promises";
 import * as path from "node:path";
 import {
   ANY_PEER,
   createAuthority,
+  createPkcs12,
   isClientName,
   readPair,
   isClusterName,
@@ -65,6 +66,34 @@ export async function issueFromFiles(
   return issue(folder, name.replaceAll(NOT_IN_FILE_NAMES, "_"), certified);
 }
 
+/** A client's certificate and key as a browser imports them. */
+export interface BrowserFile {
+  readonly file: string;
+  readonly password: string;
+}
+
+/** Writes `<name>.p12` from the files of a client. Replaces that file, because it has nothing of its own. */
+export async function writeBrowserFile(folder: string, name: string): Promise<BrowserFile> {
+  const problem = problemOfName(name, "client");
+  if (problem !== undefined) {
+    throw new ProglogError("CONFIGURATION", `--name ${JSON.stringify(name)}: ${problem}`);
+  }
+  const fileName = name.replaceAll(NOT_IN_FILE_NAMES, "_");
+  const advice = "create one with proglog certs issue --kind client";
+  const pair = await readFiles(filesOf(folder, fileName), "the client's certificate", advice);
+  const { bytes, password } = createPkcs12(pair, `proglog ${name}`);
+  const file = path.join(folder, `${fileName}.p12`);
+  try {
+    await rm(file, { force: true });
+    await writeFile(file, bytes, { flag: "wx", mode: 0o600 });
+  } catch (cause) {
+    throw new ProglogError("CONFIGURATION", `${file}: ${ProglogError.from(cause).message}`, {
+      cause,
+    });
+  }
+  return { file, password };
+}
+
 function problemOfName(name: string, kind: IssueOptions["kind"]): string | undefined {
   if (name === AUTHORITY) return "this name is reserved for the files of the authority";
   if (kind === "client" && !isClientName(name)) {
@@ -87,7 +116,8 @@ async function issue(
   fileName: string,
   options: Omit<IssueOptions, "authority">,
 ): Promise<CertificateFiles> {
-  const authority = await readAuthority(filesOf(folder, AUTHORITY));
+  const advice = "create one with proglog certs init";
+  const authority = await readFiles(filesOf(folder, AUTHORITY), "the authority", advice);
   return write(filesOf(folder, fileName), await issueCertificate({ ...options, authority }));
 }
 
@@ -95,13 +125,17 @@ function filesOf(folder: string, name: string): CertificateFiles {
   return { cert: path.join(folder, `${name}.pem`), key: path.join(folder, `${name}-key.pem`) };
 }
 
-async function readAuthority({ cert, key }: CertificateFiles): Promise<KeyPairPem> {
+async function readFiles(
+  { cert, key }: CertificateFiles,
+  what: string,
+  advice: string,
+): Promise<KeyPairPem> {
   try {
     const [certificate, privateKey] = [await readFile(cert), await readFile(key)];
     return readPair({ name: cert, bytes: certificate }, { name: key, bytes: privateKey }).pem;
   } catch (cause) {
     const { message } = ProglogError.from(cause);
-    const sentence = `the authority cannot be read: ${message}; create one with proglog certs init`;
+    const sentence = `${what} cannot be read: ${message}; ${advice}`;
     throw new ProglogError("CONFIGURATION", sentence, { cause });
   }
 }

@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { Option } from "commander";
 import type { CertificateKind } from "../../auth/index.ts";
 import { ProglogError } from "../../base/index.ts";
-import { initAuthority, issueFromFiles } from "../certificates/files.ts";
+import { initAuthority, issueFromFiles, writeBrowserFile } from "../certificates/files.ts";
 import { wholeNumber } from "../client-options.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
 import { pathVariable, typedPath } from "../user-input.ts";
@@ -14,7 +14,7 @@ interface CertsOptions extends CommonOptions {
   readonly days?: number;
 }
 
-interface InitOptions extends CertsOptions {
+interface NamedOptions extends CertsOptions {
   readonly name: string;
 }
 
@@ -25,13 +25,18 @@ interface IssueOptions extends CertsOptions {
   readonly clusterName: string;
 }
 
+const DIRECTORY = [
+  "--dir <directory>",
+  "directory for the files (default: CONFIG_DIR, else ~/.proglog)",
+] as const;
+
 export function define(command: Command, run: Run): void {
   const init = command
     .command("init")
     .description("create a certificate authority, in the files ca.pem and ca-key.pem");
   addCommon(init)
     .option("--name <name>", "name of the authority", "proglog authority")
-    .action(async (options: InitOptions) => {
+    .action(async (options: NamedOptions) => {
       await run(options, async (context) => {
         const files = await initAuthority(folderOf(context, options), options.name, options.days);
         printFiles(context, files);
@@ -73,11 +78,27 @@ export function define(command: Command, run: Run): void {
         return undefined;
       });
     });
+  command
+    .command("browser")
+    .description(
+      "write the certificate and the key of a client to <name>.p12 for a browser, and print its password",
+    )
+    .requiredOption("--name <name>", "name of the client")
+    .option(...DIRECTORY)
+    .option("--json", "print the path and the password as a JSON object")
+    .action(async (options: NamedOptions) => {
+      await run(options, async (context) => {
+        const written = await writeBrowserFile(folderOf(context, options), options.name);
+        if (context.json) context.out.json(written);
+        else context.out.write(`${written.file}\npassword: ${written.password}\n`);
+        return undefined;
+      });
+    });
 }
 
 function addCommon(command: Command): Command {
   return command
-    .option("--dir <directory>", "directory for the files (default: CONFIG_DIR, else ~/.proglog)")
+    .option(...DIRECTORY)
     .option(
       "--days <number>",
       "days until the certificate expires (default: 365, for an authority 3650)",

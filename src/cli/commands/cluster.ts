@@ -168,7 +168,7 @@ function defineRecover(command: Command, run: Run): void {
     });
 }
 
-function showStatus({ out }: Context, status: ClusterStatus): void {
+function showStatus({ out, terminal }: Context, status: ClusterStatus): void {
   const { clusterName, clusterId, leader, term, answeredBy } = status;
   if (status.members.length === 0) {
     out.line(`${answeredBy} does not belong to a cluster yet; --address selects another server`);
@@ -186,6 +186,9 @@ function showStatus({ out }: Context, status: ClusterStatus): void {
   if (status.damaged) out.line(`${answeredBy} has damaged data, which is being repaired`);
   out.line("");
   out.line(table([HEADINGS, ...status.members.map(row)]));
+  for (const { severity, message, advice } of status.warnings ?? []) {
+    terminal.warn(`${severity === "critical" ? "critical: " : ""}${message} ${advice}`);
+  }
 }
 
 function row(member: ClusterMember): string[] {

@@ -24,6 +24,7 @@ const REPLICAS_MAX = 9;
 export function define(command: Command, run: Run): void {
   addAgentOptions(command, {
     httpPort: String(HTTP_PORT),
+    console: "true",
     kafkaPort: "if-free",
     kafkaCreateTopics: "true",
     kafkaGroupDelay: "0",
@@ -55,6 +56,7 @@ export function define(command: Command, run: Run): void {
           defaults: {
             dataDir: throwAway,
             httpPort: HTTP_PORT,
+            console: true,
             kafkaPort: "if-free",
             kafkaCreateTopics: true,
             kafkaGroupDelay: 0,

@@ -40,7 +40,10 @@ export async function fetch(request: Request, call: KafkaCall): Promise<Response
     for (;;) {
       await reads.advance();
       const leftMs = endMs - performance.now();
-      if (reads.isComplete || leftMs <= 0 || call.ending.aborted) return reads.answer();
+      if (reads.isComplete || leftMs <= 0 || call.ending.aborted) {
+        call.services.observer.count("read_records_total", reads.records);
+        return reads.answer();
+      }
       await reads.nextCommit(leftMs);
     }
   } finally {
@@ -107,6 +110,10 @@ class Reads {
       return new Read(each, typeof log === "number" ? undefined : log, error, ahead);
     });
     return new Reads(request, call, topics);
+  }
+
+  get records(): number {
+    return this.#all.reduce((sum, read) => sum + read.records, 0);
   }
 
   get isComplete(): boolean {
@@ -250,6 +257,11 @@ class Read {
     this.#bytesMax = asked.partitionMaxBytes;
     this.errorCode = errorCode;
     this.#isOver = errorCode !== KAFKA_ERROR.none;
+  }
+
+  /** The offsets that the answer covers. */
+  get records(): number {
+    return this.#next - this.#from;
   }
 
   /** What is left of the client's limit for this partition. */

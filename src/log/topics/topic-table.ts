@@ -3,6 +3,7 @@ import {
   ENTRY_TYPE,
   getU32,
   getU64,
+  isInternalTopic,
   ProglogError,
   putU32,
   putU64,
@@ -129,6 +130,10 @@ export class TopicTable implements SideState {
   #texts = new Arena();
   /** Another number after each change of a topic's settings. */
   settingsVersion: number = 0;
+  /** The records that `apply` has added to the topics of clients. Not a part of the encoded table. */
+  appliedRecords: number = 0;
+  /** Undefined until `sorted` is read. `added` has the topics that were created since then. */
+  #order: { sorted: readonly Topic[]; added: Set<Topic>; hasRemoved: boolean } | undefined;
   #isIncomplete = false;
   /** Also those of `default`. */
   readonly erasures: Erasures = new Erasures();
@@ -148,6 +153,20 @@ export class TopicTable implements SideState {
 
   get names(): Iterable<string> {
     return this.#byName.keys();
+  }
+
+  /** In the order of their names. The same array until a topic is created or deleted. */
+  get sorted(): readonly Topic[] {
+    const order = this.#order;
+    if (order?.added.size === 0 && !order.hasRemoved) return order.sorted;
+    const kept = order?.hasRemoved
+      ? order.sorted.filter((topic) => this.#byId.get(topic.id) === topic)
+      : (order?.sorted ?? []);
+    // Sorting takes linear time for the part that is in order.
+    const sorted = kept.concat([...(order?.added ?? this.all)]);
+    sorted.sort((a, b) => (a.name < b.name ? -1 : 1));
+    this.#order = { sorted, added: new Set(), hasRemoved: false };
+    return sorted;
   }
 
   get size(): number {
@@ -185,7 +204,10 @@ export class TopicTable implements SideState {
         if (row === undefined) continue;
         const { bytes } = this.#rows;
         const appendedBytes = getU64(bytes, row + ROW.appendedBytes) + formerPartBytes(part);
-        putU64(bytes, row + ROW.nextOffset, offsetsOf(part.batch).to);
+        const { from, to } = offsetsOf(part.batch);
+        if (!isInternalTopic(this.#byId.get(part.topicId) as Topic))
+          this.appliedRecords += to - from;
+        putU64(bytes, row + ROW.nextOffset, to);
         putU64(bytes, row + ROW.appendedBytes, appendedBytes);
         putU32(bytes, row + ROW.lastAppendedAt, Math.ceil(appendedAt / 1_000));
       }
@@ -264,6 +286,7 @@ export class TopicTable implements SideState {
   #add(topic: Topic): void {
     this.#byId.set(topic.id, topic);
     this.#byName.set(topic.name, topic);
+    this.#order?.added.add(topic);
   }
 
   #grow(topic: Topic, partitions: number): void {
@@ -278,6 +301,7 @@ export class TopicTable implements SideState {
     const { place } = topic;
     this.#byId.delete(topic.id);
     this.#byName.delete(topic.name);
+    if (this.#order?.added.delete(topic) === false) this.#order.hasRemoved = true;
     this.#texts.remove(topic.text);
     this.#rows.remove(place);
     // Readers may still have it, and its place will be used by others.
@@ -341,6 +365,7 @@ export class TopicTable implements SideState {
     this.settingsVersion += 1;
     this.#byId.clear();
     this.#byName.clear();
+    this.#order = undefined;
     this.#rows = new Arena();
     this.#texts = new Arena();
     this.#isIncomplete = false;

@@ -1,5 +1,6 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
+  assert,
   DEFAULT_TOPIC,
   isInternalName,
   ProglogError,
@@ -52,6 +53,8 @@ export interface AccessContext {
   readonly auditAll: boolean;
   /** The subjects that may consume all topics of a list. A group can have thousands, and many heartbeats. */
   consumers: WeakMap<Iterable<string>, Set<string>>;
+  /** See `hiddenAmong`; by subject. */
+  hidden: WeakMap<readonly unknown[], Map<string, Uint8Array>>;
   /** Undefined until the log is open. */
   topics: TopicLookup | undefined;
   report(decision: Decision): void;
@@ -137,6 +140,22 @@ export class CallAccess {
 
   allows(topic: string): boolean {
     return this.#refusalFor(this.#permission, topic) === undefined;
+  }
+
+  /**
+   * A byte for each of `topics`, which a list sets to 1 if it may not show the topic. It is kept until the
+   * access list changes, so that a client with few of 100,000 topics does not cause as many decisions each time.
+   */
+  hiddenAmong(topics: readonly unknown[]): Uint8Array {
+    assert(this.#permission === OPERATIONS.list, "only lists share these decisions");
+    const { hidden } = this.#context;
+    const bySubject = hidden.get(topics) ?? new Map<string, Uint8Array>();
+    const known = bySubject.get(this.caller.subject);
+    if (known !== undefined) return known;
+    if (bySubject.size === limits.listSubjectsMax) bySubject.clear();
+    const marks = new Uint8Array(topics.length);
+    hidden.set(topics, bySubject.set(this.caller.subject, marks));
+    return marks;
   }
 
   /** Checks again what was allowed before, by default the last topic, since the policy may have changed. */

@@ -40,6 +40,7 @@ export class Gate {
     this.#context = {
       auditAll: options.auditAll ?? false,
       consumers: new WeakMap(),
+      hidden: new WeakMap(),
       topics: undefined,
       report: (decision) => this.#report(decision),
     };
@@ -77,6 +78,7 @@ export class Gate {
 
   #recheckAll(): void {
     this.#context.consumers = new WeakMap();
+    this.#context.hidden = new WeakMap();
     for (const [id, open] of this.#open) {
       const error = open.access.refusalAfterWait();
       if (error === undefined) continue;

@@ -33,6 +33,7 @@ export interface TailHost {
   /** The entry is closed. */
   forget(entry: TailEntry): void;
   turnIsOver(): boolean;
+  countRead(records: number): void;
   /** Whether other streams use the same format, and will need the same chunks. */
   shares(format: TailFormat): boolean;
 }
@@ -89,6 +90,8 @@ export class TailStream extends TailEntry implements TailReader {
   readonly #isOneRead: boolean;
   #recordsLeft: number;
   #bytesLeft: number;
+  /** In this turn. */
+  #sentRecords = 0;
   #pageKey = -1;
   #read: TailRead | undefined;
   #large: LargeRead<Buffer> | undefined;
@@ -142,6 +145,8 @@ export class TailStream extends TailEntry implements TailReader {
     } catch (caught) {
       this.fail(failureOf(caught));
     }
+    if (this.#sentRecords > 0) this.#tails.countRead(this.#sentRecords);
+    this.#sentRecords = 0;
   }
 
   #serve(): void {
@@ -199,8 +204,9 @@ export class TailStream extends TailEntry implements TailReader {
 
   /** Returns false if the stream has to pause or has ended. */
   #deliver(chunk: Buffer, nextOffset: number, isPartial: boolean): boolean {
-    if (this.format.kind === "batches") this.#recordsLeft -= nextOffset - this.#offset;
-    else if (!isPartial) this.#recordsLeft -= 1;
+    const records = this.format.kind === "batches" ? nextOffset - this.#offset : Number(!isPartial);
+    this.#recordsLeft -= records;
+    this.#sentRecords += records;
     this.#bytesLeft -= chunk.length;
     this.#offset = nextOffset;
     const room = this.#sink.write(chunk, isPartial);

@@ -35,6 +35,8 @@ export class Tails {
   readonly clock: Clock;
   /** The partitions with readers. */
   readonly active: Set<PartitionTails> = new Set<PartitionTails>();
+  /** Counts the records that readers get. */
+  onRead: (records: number) => void = () => undefined;
   readonly #partitions = new WeakMap<PartitionReader, PartitionTails>();
   readonly #runSoon: (task: () => void) => void;
   readonly #ready = new LinkedList<TailEntry>();
@@ -175,6 +177,10 @@ export class PartitionTails implements TailHost {
         inflated: undefined,
       })),
     };
+  }
+
+  countRead(records: number): void {
+    this.all.onRead(records);
   }
 
   get large(): LargeBatches {

@@ -84,8 +84,12 @@ describe("the image", needsContainers, () => {
 
   test("a single server keeps its records, and exits with 0 after a signal", async () => {
     const volumes = [`alone:${DATA}`];
-    containers.start({ ...alone, name: "alone", volumes });
+    containers.start({ env: { ...alone.env, PROGLOG_CONSOLE: "true" }, name: "alone", volumes });
     await until(() => containers.logs("alone").includes("ready:"), "it is not ready");
+    const visit =
+      'fetch("http://127.0.0.1:8400/console/").then((it) => it.text()).then(console.log)';
+    const page = containers.must("podman", "exec", "alone", "/nodejs/bin/node", "--eval", visit);
+    assert.match(page, /\/console\/assets\//);
     const produced = exec("alone", "produce", "--value", "kept");
     assert.equal(produced.code, 0, produced.stderr);
     containers.must("podman", "stop", "--time", String(STOP_SECONDS), "alone");

@@ -14,7 +14,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file cluster/v1/cluster.proto.
  */
 export const file_cluster_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhIKCnJlcGxpY2FfaWQYAiABKAQSJAoEcm9sZRgDIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYBCABKAgSEAoIcnBjX2FkZHIYBSABKAkSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAki5AIKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIMCgR0ZXJtGAUgASgEEhQKDGNvbW1pdF9pbmRleBgGIAEoBBISCgpsYXN0X2luZGV4GAcgASgEEg4KBmxvd2VzdBgIIAEoBBIMCgRuZXh0GAkgASgEEigKCXJldGVudGlvbhgKIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uEg8KB2RhbWFnZWQYCyABKAgSIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyEiQKB3N0b3JhZ2UYDSABKAsyEy5jbHVzdGVyLnYxLlN0b3JhZ2USJAoHYXJjaGl2ZRgOIAEoCzITLmNsdXN0ZXIudjEuQXJjaGl2ZSKNAQoHQXJjaGl2ZRIQCghsb2NhdGlvbhgBIAEoCRInCgVzdGF0ZRgCIAEoDjIYLmNsdXN0ZXIudjEuQXJjaGl2ZVN0YXRlEhYKDmFyY2hpdmVkX2luZGV4GAMgASgEEhMKBmxhZ19tcxgEIAEoBEgAiAEBEg8KB3Byb2JsZW0YBSABKAlCCQoHX2xhZ19tcyJgCgdTdG9yYWdlEg4KBnRvcGljcxgBIAEoDRISCgpwYXJ0aXRpb25zGAIgASgNEhIKCnNpemVfYnl0ZXMYAyABKAQSHQoVcmV0ZW50aW9uX3RvdGFsX2J5dGVzGAQgASgEIjQKGVRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QSCgoCdG8YASABKAkSCwoDbG9nGAogASgJIiwKGlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlEg4KBmxlYWRlchgBIAEoCSItChBBZGRNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSCwoDbG9nGAogASgJIjcKEUFkZE1lbWJlclJlc3BvbnNlEiIKBm1lbWJlchgBIAEoCzISLmNsdXN0ZXIudjEuTWVtYmVyIj8KE1JlbW92ZU1lbWJlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRINCgVmb3JjZRgCIAEoCBILCgNsb2cYCiABKAkiFgoUUmVtb3ZlTWVtYmVyUmVzcG9uc2UitAEKEkNyZWF0ZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SPgoIc2V0dGluZ3MYAyADKAsyLC5jbHVzdGVyLnYxLkNyZWF0ZVRvcGljUmVxdWVzdC5TZXR0aW5nc0VudHJ5EgsKA2xvZxgKIAEoCRovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiFQoTQ3JlYXRlVG9waWNSZXNwb25zZSKuAQoPU2V0VG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSEgoKcGFydGl0aW9ucxgCIAEoDRI7CghzZXR0aW5ncxgDIAMoCzIpLmNsdXN0ZXIudjEuU2V0VG9waWNSZXF1ZXN0LlNldHRpbmdzRW50cnkSCwoDbG9nGAogASgJGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASISChBTZXRUb3BpY1Jlc3BvbnNlIkQKEkRlbGV0ZVRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhMKC3RvcGljX2Vwb2NoGAIgASgEEgsKA2xvZxgKIAEoCSIVChNEZWxldGVUb3BpY1Jlc3BvbnNlIoABChNTZXRSZXRlbnRpb25SZXF1ZXN0EhwKD3JldGVudGlvbl9ieXRlcxgBIAEoBEgAiAEBEhkKDHJldGVudGlvbl9tcxgCIAEoBEgBiAEBEgsKA2xvZxgKIAEoCUISChBfcmV0ZW50aW9uX2J5dGVzQg8KDV9yZXRlbnRpb25fbXMiQAoUU2V0UmV0ZW50aW9uUmVzcG9uc2USKAoJcmV0ZW50aW9uGAEgASgLMhUuY2x1c3Rlci52MS5SZXRlbnRpb24iRQoTRGVsZXRlQmVmb3JlUmVxdWVzdBIOCgZvZmZzZXQYASABKAQSCwoDbG9nGAogASgJEhEKCXBhcnRpdGlvbhgUIAEoDSImChREZWxldGVCZWZvcmVSZXNwb25zZRIOCgZsb3dlc3QYASABKAQiTwoTRXJhc2VSZWNvcmRzUmVxdWVzdBIMCgRmcm9tGAEgASgEEgoKAnRvGAIgASgEEgsKA2xvZxgKIAEoCRIRCglwYXJ0aXRpb24YFCABKA0iFgoURXJhc2VSZWNvcmRzUmVzcG9uc2UiXQoRTGlzdEdyb3Vwc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEhIKBWFmdGVyGAIgASgJSACIAQESDQoFbGltaXQYAyABKA0SCwoDbG9nGAogASgJQggKBl9hZnRlciJMChJMaXN0R3JvdXBzUmVzcG9uc2USKAoGZ3JvdXBzGAEgAygLMhguY2x1c3Rlci52MS5Hcm91cFN1bW1hcnkSDAoEbW9yZRgCIAEoCCLGAQoMR3JvdXBTdW1tYXJ5EgwKBG5hbWUYASABKAkSDQoFc3RhdGUYAiABKAkSDwoHbWVtYmVycxgDIAEoDRITCgtsYWdfcmVjb3JkcxgEIAEoBBINCgVvd25lchgFIAEoCRISCgpzaXplX2J5dGVzGAYgASgNEiMKBGtpbmQYByABKA4yFS5jbHVzdGVyLnYxLkdyb3VwS2luZBIVCg13YWl0aW5nX2xhbmVzGAggASgNEhQKDGRlYWRfcmVjb3JkcxgJIAEoBCIyChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkimAIKFURlc2NyaWJlR3JvdXBSZXNwb25zZRIMCgRuYW1lGAEgASgJEg0KBXN0YXRlGAIgASgJEhUKDXByb3RvY29sX3R5cGUYAyABKAkSEwoLbGFnX3JlY29yZHMYBCABKAQSKAoHbWVtYmVycxgFIAMoCzIXLmNsdXN0ZXIudjEuR3JvdXBNZW1iZXISLgoKcGFydGl0aW9ucxgGIAMoCzIaLmNsdXN0ZXIudjEuR3JvdXBQYXJ0aXRpb24SDwoHb21pdHRlZBgHIAEoDRIjCgRraW5kGAggASgOMhUuY2x1c3Rlci52MS5Hcm91cEtpbmQSJgoGdG9waWNzGAkgAygLMhYuY2x1c3Rlci52MS5Hcm91cFRvcGljIoACCgpHcm91cFRvcGljEg0KBXRvcGljGAEgASgJEiUKBW9yZGVyGAIgASgOMhYuY2x1c3Rlci52MS5Hcm91cE9yZGVyEg8KB3dvcmtlcnMYAyADKAkSEwoLbGFnX3JlY29yZHMYBCABKAQSFgoObGVhc2VkX3JlY29yZHMYBSABKAQSFQoNd2FpdGluZ19sYW5lcxgGIAEoDRISCgpkZWFkX3RvcGljGAcgASgJEhQKDGRlYWRfcmVjb3JkcxgIIAEoBBIXCg9za2lwcGVkX3JlY29yZHMYCSABKAQSJAoFbGFuZXMYCiADKAsyFS5jbHVzdGVyLnYxLkdyb3VwTGFuZSK0AQoJR3JvdXBMYW5lEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQSEAoIcmVkcml2ZW4YAyABKAgSEwoGd29ya2VyGAQgASgJSACIAQESEAoIZmFpbHVyZXMYBSABKA0SEAoIZXhwaXJpZXMYBiABKA0SDwoHd2FpdF9tcxgHIAEoBBIOCgZhZ2VfbXMYCCABKAQSDQoFZXJyb3IYCSABKAlCCQoHX3dvcmtlciJrCgtHcm91cE1lbWJlchIKCgJpZBgBIAEoCRIYCgtpbnN0YW5jZV9pZBgCIAEoCUgAiAEBEhEKCWNsaWVudF9pZBgDIAEoCRITCgtjbGllbnRfaG9zdBgEIAEoCUIOCgxfaW5zdGFuY2VfaWQi0QEKDkdyb3VwUGFydGl0aW9uEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIWCgljb21taXR0ZWQYAyABKARIAIgBARILCgNlbmQYBCABKAQSGAoLbGFnX3JlY29yZHMYBSABKARIAYgBARITCgZtZW1iZXIYBiABKAlIAogBARIUCgdwcm9ibGVtGAcgASgJSAOIAQFCDAoKX2NvbW1pdHRlZEIOCgxfbGFnX3JlY29yZHNCCQoHX21lbWJlckIKCghfcHJvYmxlbSLqAQoRUmVzZXRHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgNSAGIAQESLQoIcG9zaXRpb24YBCABKA4yGS5jbHVzdGVyLnYxLkdyb3VwUG9zaXRpb25IABIQCgZvZmZzZXQYBSABKARIABIWCgx0aW1lc3RhbXBfbXMYBiABKARIABIlCgVvcmRlchgHIAEoDjIWLmNsdXN0ZXIudjEuR3JvdXBPcmRlchILCgNsb2cYCiABKAlCBAoCdG9CDAoKX3BhcnRpdGlvbiJTChJSZXNldEdyb3VwUmVzcG9uc2USLgoKcGFydGl0aW9ucxgBIAMoCzIaLmNsdXN0ZXIudjEuUmVzZXRQYXJ0aXRpb24SDQoFdG9waWMYAiABKAkiXwoOUmVzZXRQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgNEhcKCm9sZF9vZmZzZXQYAiABKARIAIgBARISCgpuZXdfb2Zmc2V0GAMgASgEQg0KC19vbGRfb2Zmc2V0IjAKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkiFQoTRGVsZXRlR3JvdXBSZXNwb25zZSJAChNSZWRyaXZlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEgsKA2xvZxgKIAEoCSI2ChRSZWRyaXZlR3JvdXBSZXNwb25zZRINCgV0b3BpYxgBIAEoCRIPCgdyZWNvcmRzGAIgASgEIpYBChFTa2lwUmVjb3JkUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYXJ0aXRpb24YAyABKA1IAIgBARITCgZvZmZzZXQYBCABKARIAYgBARIQCghyZWRyaXZlbhgFIAEoCBILCgNsb2cYCiABKAlCDAoKX3BhcnRpdGlvbkIJCgdfb2Zmc2V0IigKElNraXBSZWNvcmRSZXNwb25zZRISCgpkZWFkX3RvcGljGAEgASgJKlkKCk1lbWJlclJvbGUSGwoXTUVNQkVSX1JPTEVfVU5TUEVDSUZJRUQQABIVChFNRU1CRVJfUk9MRV9WT1RFUhABEhcKE01FTUJFUl9ST0xFX0xFQVJORVIQAiqcAQoMQXJjaGl2ZVN0YXRlEh0KGUFSQ0hJVkVfU1RBVEVfVU5TUEVDSUZJRUQQABIZChVBUkNISVZFX1NUQVRFX1NUQU5EQlkQARIbChdBUkNISVZFX1NUQVRFX0FSQ0hJVklORxACEhoKFkFSQ0hJVkVfU1RBVEVfUkVUUllJTkcQAxIZChVBUkNISVZFX1NUQVRFX1NUT1BQRUQQBCpWCglHcm91cEtpbmQSGgoWR1JPVVBfS0lORF9VTlNQRUNJRklFRBAAEhQKEEdST1VQX0tJTkRfS0FGS0EQARIXChNHUk9VUF9LSU5EX0NPTlNVTUVSEAIqbwoKR3JvdXBPcmRlchIbChdHUk9VUF9PUkRFUl9VTlNQRUNJRklFRBAAEhMKD0dST1VQX09SREVSX0tFWRABEhkKFUdST1VQX09SREVSX1BBUlRJVElPThACEhQKEEdST1VQX09SREVSX05PTkUQAyp6Cg1Hcm91cFBvc2l0aW9uEh4KGkdST1VQX1BPU0lUSU9OX1VOU1BFQ0lGSUVEEAASGAoUR1JPVVBfUE9TSVRJT05fU1RBUlQQARIWChJHUk9VUF9QT1NJVElPTl9FTkQQAhIXChNHUk9VUF9QT1NJVElPTl9OT05FEAMytQoKB0NsdXN0ZXISSgoJR2V0U3RhdHVzEhwuY2x1c3Rlci52MS5HZXRTdGF0dXNSZXF1ZXN0Gh0uY2x1c3Rlci52MS5HZXRTdGF0dXNSZXNwb25zZSIAEmUKElRyYW5zZmVyTGVhZGVyc2hpcBIlLmNsdXN0ZXIudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBomLmNsdXN0ZXIudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2UiABJKCglBZGRNZW1iZXISHC5jbHVzdGVyLnYxLkFkZE1lbWJlclJlcXVlc3QaHS5jbHVzdGVyLnYxLkFkZE1lbWJlclJlc3BvbnNlIgASUwoMUmVtb3ZlTWVtYmVyEh8uY2x1c3Rlci52MS5SZW1vdmVNZW1iZXJSZXF1ZXN0GiAuY2x1c3Rlci52MS5SZW1vdmVNZW1iZXJSZXNwb25zZSIAElAKC0NyZWF0ZVRvcGljEh4uY2x1c3Rlci52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5jbHVzdGVyLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2UiABJHCghTZXRUb3BpYxIbLmNsdXN0ZXIudjEuU2V0VG9waWNSZXF1ZXN0GhwuY2x1c3Rlci52MS5TZXRUb3BpY1Jlc3BvbnNlIgASUAoLRGVsZXRlVG9waWMSHi5jbHVzdGVyLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBofLmNsdXN0ZXIudjEuRGVsZXRlVG9waWNSZXNwb25zZSIAElMKDFNldFJldGVudGlvbhIfLmNsdXN0ZXIudjEuU2V0UmV0ZW50aW9uUmVxdWVzdBogLmNsdXN0ZXIudjEuU2V0UmV0ZW50aW9uUmVzcG9uc2UiABJTCgxEZWxldGVCZWZvcmUSHy5jbHVzdGVyLnYxLkRlbGV0ZUJlZm9yZVJlcXVlc3QaIC5jbHVzdGVyLnYxLkRlbGV0ZUJlZm9yZVJlc3BvbnNlIgASUwoMRXJhc2VSZWNvcmRzEh8uY2x1c3Rlci52MS5FcmFzZVJlY29yZHNSZXF1ZXN0GiAuY2x1c3Rlci52MS5FcmFzZVJlY29yZHNSZXNwb25zZSIAEk0KCkxpc3RHcm91cHMSHS5jbHVzdGVyLnYxLkxpc3RHcm91cHNSZXF1ZXN0Gh4uY2x1c3Rlci52MS5MaXN0R3JvdXBzUmVzcG9uc2UiABJWCg1EZXNjcmliZUdyb3VwEiAuY2x1c3Rlci52MS5EZXNjcmliZUdyb3VwUmVxdWVzdBohLmNsdXN0ZXIudjEuRGVzY3JpYmVHcm91cFJlc3BvbnNlIgASTQoKUmVzZXRHcm91cBIdLmNsdXN0ZXIudjEuUmVzZXRHcm91cFJlcXVlc3QaHi5jbHVzdGVyLnYxLlJlc2V0R3JvdXBSZXNwb25zZSIAElAKC0RlbGV0ZUdyb3VwEh4uY2x1c3Rlci52MS5EZWxldGVHcm91cFJlcXVlc3QaHy5jbHVzdGVyLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2UiABJTCgxSZWRyaXZlR3JvdXASHy5jbHVzdGVyLnYxLlJlZHJpdmVHcm91cFJlcXVlc3QaIC5jbHVzdGVyLnYxLlJlZHJpdmVHcm91cFJlc3BvbnNlIgASTQoKU2tpcFJlY29yZBIdLmNsdXN0ZXIudjEuU2tpcFJlY29yZFJlcXVlc3QaHi5jbHVzdGVyLnYxLlNraXBSZWNvcmRSZXNwb25zZSIAYgZwcm90bzM");
+  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhIKCnJlcGxpY2FfaWQYAiABKAQSJAoEcm9sZRgDIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYBCABKAgSEAoIcnBjX2FkZHIYBSABKAkSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAkiiwMKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIMCgR0ZXJtGAUgASgEEhQKDGNvbW1pdF9pbmRleBgGIAEoBBISCgpsYXN0X2luZGV4GAcgASgEEg4KBmxvd2VzdBgIIAEoBBIMCgRuZXh0GAkgASgEEigKCXJldGVudGlvbhgKIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uEg8KB2RhbWFnZWQYCyABKAgSIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyEiQKB3N0b3JhZ2UYDSABKAsyEy5jbHVzdGVyLnYxLlN0b3JhZ2USJAoHYXJjaGl2ZRgOIAEoCzITLmNsdXN0ZXIudjEuQXJjaGl2ZRIlCgh3YXJuaW5ncxgUIAMoCzITLmNsdXN0ZXIudjEuV2FybmluZyKNAQoHQXJjaGl2ZRIQCghsb2NhdGlvbhgBIAEoCRInCgVzdGF0ZRgCIAEoDjIYLmNsdXN0ZXIudjEuQXJjaGl2ZVN0YXRlEhYKDmFyY2hpdmVkX2luZGV4GAMgASgEEhMKBmxhZ19tcxgEIAEoBEgAiAEBEg8KB3Byb2JsZW0YBSABKAlCCQoHX2xhZ19tcyJKCgdXYXJuaW5nEgwKBGNvZGUYASABKAkSEAoIY3JpdGljYWwYAiABKAgSDwoHbWVzc2FnZRgDIAEoCRIOCgZhZHZpY2UYBCABKAkiYAoHU3RvcmFnZRIOCgZ0b3BpY3MYASABKA0SEgoKcGFydGl0aW9ucxgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEh0KFXJldGVudGlvbl90b3RhbF9ieXRlcxgEIAEoBCI0ChlUcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0EgoKAnRvGAEgASgJEgsKA2xvZxgKIAEoCSIsChpUcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRIOCgZsZWFkZXIYASABKAkiLQoQQWRkTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSI3ChFBZGRNZW1iZXJSZXNwb25zZRIiCgZtZW1iZXIYASABKAsyEi5jbHVzdGVyLnYxLk1lbWJlciI/ChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgSCwoDbG9nGAogASgJIhYKFFJlbW92ZU1lbWJlclJlc3BvbnNlIrQBChJDcmVhdGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEj4KCHNldHRpbmdzGAMgAygLMiwuY2x1c3Rlci52MS5DcmVhdGVUb3BpY1JlcXVlc3QuU2V0dGluZ3NFbnRyeRILCgNsb2cYCiABKAkaLwoNU2V0dGluZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIhUKE0NyZWF0ZVRvcGljUmVzcG9uc2UirgEKD1NldFRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SOwoIc2V0dGluZ3MYAyADKAsyKS5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdC5TZXR0aW5nc0VudHJ5EgsKA2xvZxgKIAEoCRovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiEgoQU2V0VG9waWNSZXNwb25zZSJEChJEZWxldGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRITCgt0b3BpY19lcG9jaBgCIAEoBBILCgNsb2cYCiABKAkiFQoTRGVsZXRlVG9waWNSZXNwb25zZSKAAQoTU2V0UmV0ZW50aW9uUmVxdWVzdBIcCg9yZXRlbnRpb25fYnl0ZXMYASABKARIAIgBARIZCgxyZXRlbnRpb25fbXMYAiABKARIAYgBARILCgNsb2cYCiABKAlCEgoQX3JldGVudGlvbl9ieXRlc0IPCg1fcmV0ZW50aW9uX21zIkAKFFNldFJldGVudGlvblJlc3BvbnNlEigKCXJldGVudGlvbhgBIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uIkUKE0RlbGV0ZUJlZm9yZVJlcXVlc3QSDgoGb2Zmc2V0GAEgASgEEgsKA2xvZxgKIAEoCRIRCglwYXJ0aXRpb24YFCABKA0iJgoURGVsZXRlQmVmb3JlUmVzcG9uc2USDgoGbG93ZXN0GAEgASgEIk8KE0VyYXNlUmVjb3Jkc1JlcXVlc3QSDAoEZnJvbRgBIAEoBBIKCgJ0bxgCIAEoBBILCgNsb2cYCiABKAkSEQoJcGFydGl0aW9uGBQgASgNIhYKFEVyYXNlUmVjb3Jkc1Jlc3BvbnNlIl0KEUxpc3RHcm91cHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRISCgVhZnRlchgCIAEoCUgAiAEBEg0KBWxpbWl0GAMgASgNEgsKA2xvZxgKIAEoCUIICgZfYWZ0ZXIiTAoSTGlzdEdyb3Vwc1Jlc3BvbnNlEigKBmdyb3VwcxgBIAMoCzIYLmNsdXN0ZXIudjEuR3JvdXBTdW1tYXJ5EgwKBG1vcmUYAiABKAgixgEKDEdyb3VwU3VtbWFyeRIMCgRuYW1lGAEgASgJEg0KBXN0YXRlGAIgASgJEg8KB21lbWJlcnMYAyABKA0SEwoLbGFnX3JlY29yZHMYBCABKAQSDQoFb3duZXIYBSABKAkSEgoKc2l6ZV9ieXRlcxgGIAEoDRIjCgRraW5kGAcgASgOMhUuY2x1c3Rlci52MS5Hcm91cEtpbmQSFQoNd2FpdGluZ19sYW5lcxgIIAEoDRIUCgxkZWFkX3JlY29yZHMYCSABKAQiMQoSTGlzdFJlYWRlcnNSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRILCgNsb2cYCiABKAkiUwoTTGlzdFJlYWRlcnNSZXNwb25zZRIoCgdyZWFkZXJzGAEgAygLMhcuY2x1c3Rlci52MS5Ub3BpY1JlYWRlchISCgppbmNvbXBsZXRlGAIgAygJImUKC1RvcGljUmVhZGVyEg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEiMKBGtpbmQYAyABKA4yFS5jbHVzdGVyLnYxLkdyb3VwS2luZBITCgtsYWdfcmVjb3JkcxgEIAEoBCIyChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkimAIKFURlc2NyaWJlR3JvdXBSZXNwb25zZRIMCgRuYW1lGAEgASgJEg0KBXN0YXRlGAIgASgJEhUKDXByb3RvY29sX3R5cGUYAyABKAkSEwoLbGFnX3JlY29yZHMYBCABKAQSKAoHbWVtYmVycxgFIAMoCzIXLmNsdXN0ZXIudjEuR3JvdXBNZW1iZXISLgoKcGFydGl0aW9ucxgGIAMoCzIaLmNsdXN0ZXIudjEuR3JvdXBQYXJ0aXRpb24SDwoHb21pdHRlZBgHIAEoDRIjCgRraW5kGAggASgOMhUuY2x1c3Rlci52MS5Hcm91cEtpbmQSJgoGdG9waWNzGAkgAygLMhYuY2x1c3Rlci52MS5Hcm91cFRvcGljIoACCgpHcm91cFRvcGljEg0KBXRvcGljGAEgASgJEiUKBW9yZGVyGAIgASgOMhYuY2x1c3Rlci52MS5Hcm91cE9yZGVyEg8KB3dvcmtlcnMYAyADKAkSEwoLbGFnX3JlY29yZHMYBCABKAQSFgoObGVhc2VkX3JlY29yZHMYBSABKAQSFQoNd2FpdGluZ19sYW5lcxgGIAEoDRISCgpkZWFkX3RvcGljGAcgASgJEhQKDGRlYWRfcmVjb3JkcxgIIAEoBBIXCg9za2lwcGVkX3JlY29yZHMYCSABKAQSJAoFbGFuZXMYCiADKAsyFS5jbHVzdGVyLnYxLkdyb3VwTGFuZSK0AQoJR3JvdXBMYW5lEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQSEAoIcmVkcml2ZW4YAyABKAgSEwoGd29ya2VyGAQgASgJSACIAQESEAoIZmFpbHVyZXMYBSABKA0SEAoIZXhwaXJpZXMYBiABKA0SDwoHd2FpdF9tcxgHIAEoBBIOCgZhZ2VfbXMYCCABKAQSDQoFZXJyb3IYCSABKAlCCQoHX3dvcmtlciJrCgtHcm91cE1lbWJlchIKCgJpZBgBIAEoCRIYCgtpbnN0YW5jZV9pZBgCIAEoCUgAiAEBEhEKCWNsaWVudF9pZBgDIAEoCRITCgtjbGllbnRfaG9zdBgEIAEoCUIOCgxfaW5zdGFuY2VfaWQi0QEKDkdyb3VwUGFydGl0aW9uEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIWCgljb21taXR0ZWQYAyABKARIAIgBARILCgNlbmQYBCABKAQSGAoLbGFnX3JlY29yZHMYBSABKARIAYgBARITCgZtZW1iZXIYBiABKAlIAogBARIUCgdwcm9ibGVtGAcgASgJSAOIAQFCDAoKX2NvbW1pdHRlZEIOCgxfbGFnX3JlY29yZHNCCQoHX21lbWJlckIKCghfcHJvYmxlbSLqAQoRUmVzZXRHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgNSAGIAQESLQoIcG9zaXRpb24YBCABKA4yGS5jbHVzdGVyLnYxLkdyb3VwUG9zaXRpb25IABIQCgZvZmZzZXQYBSABKARIABIWCgx0aW1lc3RhbXBfbXMYBiABKARIABIlCgVvcmRlchgHIAEoDjIWLmNsdXN0ZXIudjEuR3JvdXBPcmRlchILCgNsb2cYCiABKAlCBAoCdG9CDAoKX3BhcnRpdGlvbiJTChJSZXNldEdyb3VwUmVzcG9uc2USLgoKcGFydGl0aW9ucxgBIAMoCzIaLmNsdXN0ZXIudjEuUmVzZXRQYXJ0aXRpb24SDQoFdG9waWMYAiABKAkiXwoOUmVzZXRQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgNEhcKCm9sZF9vZmZzZXQYAiABKARIAIgBARISCgpuZXdfb2Zmc2V0GAMgASgEQg0KC19vbGRfb2Zmc2V0IjAKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkiFQoTRGVsZXRlR3JvdXBSZXNwb25zZSJAChNSZWRyaXZlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEgsKA2xvZxgKIAEoCSI2ChRSZWRyaXZlR3JvdXBSZXNwb25zZRINCgV0b3BpYxgBIAEoCRIPCgdyZWNvcmRzGAIgASgEIpYBChFTa2lwUmVjb3JkUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYXJ0aXRpb24YAyABKA1IAIgBARITCgZvZmZzZXQYBCABKARIAYgBARIQCghyZWRyaXZlbhgFIAEoCBILCgNsb2cYCiABKAlCDAoKX3BhcnRpdGlvbkIJCgdfb2Zmc2V0IigKElNraXBSZWNvcmRSZXNwb25zZRISCgpkZWFkX3RvcGljGAEgASgJKlkKCk1lbWJlclJvbGUSGwoXTUVNQkVSX1JPTEVfVU5TUEVDSUZJRUQQABIVChFNRU1CRVJfUk9MRV9WT1RFUhABEhcKE01FTUJFUl9ST0xFX0xFQVJORVIQAiqcAQoMQXJjaGl2ZVN0YXRlEh0KGUFSQ0hJVkVfU1RBVEVfVU5TUEVDSUZJRUQQABIZChVBUkNISVZFX1NUQVRFX1NUQU5EQlkQARIbChdBUkNISVZFX1NUQVRFX0FSQ0hJVklORxACEhoKFkFSQ0hJVkVfU1RBVEVfUkVUUllJTkcQAxIZChVBUkNISVZFX1NUQVRFX1NUT1BQRUQQBCpWCglHcm91cEtpbmQSGgoWR1JPVVBfS0lORF9VTlNQRUNJRklFRBAAEhQKEEdST1VQX0tJTkRfS0FGS0EQARIXChNHUk9VUF9LSU5EX0NPTlNVTUVSEAIqbwoKR3JvdXBPcmRlchIbChdHUk9VUF9PUkRFUl9VTlNQRUNJRklFRBAAEhMKD0dST1VQX09SREVSX0tFWRABEhkKFUdST1VQX09SREVSX1BBUlRJVElPThACEhQKEEdST1VQX09SREVSX05PTkUQAyp6Cg1Hcm91cFBvc2l0aW9uEh4KGkdST1VQX1BPU0lUSU9OX1VOU1BFQ0lGSUVEEAASGAoUR1JPVVBfUE9TSVRJT05fU1RBUlQQARIWChJHUk9VUF9QT1NJVElPTl9FTkQQAhIXChNHUk9VUF9QT1NJVElPTl9OT05FEAMyhwsKB0NsdXN0ZXISSgoJR2V0U3RhdHVzEhwuY2x1c3Rlci52MS5HZXRTdGF0dXNSZXF1ZXN0Gh0uY2x1c3Rlci52MS5HZXRTdGF0dXNSZXNwb25zZSIAEmUKElRyYW5zZmVyTGVhZGVyc2hpcBIlLmNsdXN0ZXIudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVxdWVzdBomLmNsdXN0ZXIudjEuVHJhbnNmZXJMZWFkZXJzaGlwUmVzcG9uc2UiABJKCglBZGRNZW1iZXISHC5jbHVzdGVyLnYxLkFkZE1lbWJlclJlcXVlc3QaHS5jbHVzdGVyLnYxLkFkZE1lbWJlclJlc3BvbnNlIgASUwoMUmVtb3ZlTWVtYmVyEh8uY2x1c3Rlci52MS5SZW1vdmVNZW1iZXJSZXF1ZXN0GiAuY2x1c3Rlci52MS5SZW1vdmVNZW1iZXJSZXNwb25zZSIAElAKC0NyZWF0ZVRvcGljEh4uY2x1c3Rlci52MS5DcmVhdGVUb3BpY1JlcXVlc3QaHy5jbHVzdGVyLnYxLkNyZWF0ZVRvcGljUmVzcG9uc2UiABJHCghTZXRUb3BpYxIbLmNsdXN0ZXIudjEuU2V0VG9waWNSZXF1ZXN0GhwuY2x1c3Rlci52MS5TZXRUb3BpY1Jlc3BvbnNlIgASUAoLRGVsZXRlVG9waWMSHi5jbHVzdGVyLnYxLkRlbGV0ZVRvcGljUmVxdWVzdBofLmNsdXN0ZXIudjEuRGVsZXRlVG9waWNSZXNwb25zZSIAElMKDFNldFJldGVudGlvbhIfLmNsdXN0ZXIudjEuU2V0UmV0ZW50aW9uUmVxdWVzdBogLmNsdXN0ZXIudjEuU2V0UmV0ZW50aW9uUmVzcG9uc2UiABJTCgxEZWxldGVCZWZvcmUSHy5jbHVzdGVyLnYxLkRlbGV0ZUJlZm9yZVJlcXVlc3QaIC5jbHVzdGVyLnYxLkRlbGV0ZUJlZm9yZVJlc3BvbnNlIgASUwoMRXJhc2VSZWNvcmRzEh8uY2x1c3Rlci52MS5FcmFzZVJlY29yZHNSZXF1ZXN0GiAuY2x1c3Rlci52MS5FcmFzZVJlY29yZHNSZXNwb25zZSIAEk0KCkxpc3RHcm91cHMSHS5jbHVzdGVyLnYxLkxpc3RHcm91cHNSZXF1ZXN0Gh4uY2x1c3Rlci52MS5MaXN0R3JvdXBzUmVzcG9uc2UiABJQCgtMaXN0UmVhZGVycxIeLmNsdXN0ZXIudjEuTGlzdFJlYWRlcnNSZXF1ZXN0Gh8uY2x1c3Rlci52MS5MaXN0UmVhZGVyc1Jlc3BvbnNlIgASVgoNRGVzY3JpYmVHcm91cBIgLmNsdXN0ZXIudjEuRGVzY3JpYmVHcm91cFJlcXVlc3QaIS5jbHVzdGVyLnYxLkRlc2NyaWJlR3JvdXBSZXNwb25zZSIAEk0KClJlc2V0R3JvdXASHS5jbHVzdGVyLnYxLlJlc2V0R3JvdXBSZXF1ZXN0Gh4uY2x1c3Rlci52MS5SZXNldEdyb3VwUmVzcG9uc2UiABJQCgtEZWxldGVHcm91cBIeLmNsdXN0ZXIudjEuRGVsZXRlR3JvdXBSZXF1ZXN0Gh8uY2x1c3Rlci52MS5EZWxldGVHcm91cFJlc3BvbnNlIgASUwoMUmVkcml2ZUdyb3VwEh8uY2x1c3Rlci52MS5SZWRyaXZlR3JvdXBSZXF1ZXN0GiAuY2x1c3Rlci52MS5SZWRyaXZlR3JvdXBSZXNwb25zZSIAEk0KClNraXBSZWNvcmQSHS5jbHVzdGVyLnYxLlNraXBSZWNvcmRSZXF1ZXN0Gh4uY2x1c3Rlci52MS5Ta2lwUmVjb3JkUmVzcG9uc2UiAGIGcHJvdG8z");
 
 /**
  * @generated from message cluster.v1.Member
@@ -195,6 +195,13 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
    * @generated from field: cluster.v1.Archive archive = 14;
    */
   archive?: Archive | undefined;
+
+  /**
+   * What needs attention on the answering server and, if that leads, in the cluster.
+   *
+   * @generated from field: repeated cluster.v1.Warning warnings = 20;
+   */
+  warnings: Warning[];
 };
 
 /**
@@ -250,6 +257,42 @@ export const ArchiveSchema: GenMessage<Archive> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 4);
 
 /**
+ * @generated from message cluster.v1.Warning
+ */
+export type Warning = Message<"cluster.v1.Warning"> & {
+  /**
+   * Stable, such as no-leader or disk-low.
+   *
+   * @generated from field: string code = 1;
+   */
+  code: string;
+
+  /**
+   * @generated from field: bool critical = 2;
+   */
+  critical: boolean;
+
+  /**
+   * What is wrong, and what to do.
+   *
+   * @generated from field: string message = 3;
+   */
+  message: string;
+
+  /**
+   * @generated from field: string advice = 4;
+   */
+  advice: string;
+};
+
+/**
+ * Describes the message cluster.v1.Warning.
+ * Use `create(WarningSchema)` to create a new message.
+ */
+export const WarningSchema: GenMessage<Warning> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 5);
+
+/**
  * All topics together, `default` included, on the answering server.
  *
  * @generated from message cluster.v1.Storage
@@ -285,7 +328,7 @@ export type Storage = Message<"cluster.v1.Storage"> & {
  * Use `create(StorageSchema)` to create a new message.
  */
 export const StorageSchema: GenMessage<Storage> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 5);
+  messageDesc(file_cluster_v1_cluster, 6);
 
 /**
  * @generated from message cluster.v1.TransferLeadershipRequest
@@ -309,7 +352,7 @@ export type TransferLeadershipRequest = Message<"cluster.v1.TransferLeadershipRe
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 6);
+  messageDesc(file_cluster_v1_cluster, 7);
 
 /**
  * @generated from message cluster.v1.TransferLeadershipResponse
@@ -326,7 +369,7 @@ export type TransferLeadershipResponse = Message<"cluster.v1.TransferLeadershipR
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 7);
+  messageDesc(file_cluster_v1_cluster, 8);
 
 /**
  * @generated from message cluster.v1.AddMemberRequest
@@ -348,7 +391,7 @@ export type AddMemberRequest = Message<"cluster.v1.AddMemberRequest"> & {
  * Use `create(AddMemberRequestSchema)` to create a new message.
  */
 export const AddMemberRequestSchema: GenMessage<AddMemberRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 8);
+  messageDesc(file_cluster_v1_cluster, 9);
 
 /**
  * @generated from message cluster.v1.AddMemberResponse
@@ -365,7 +408,7 @@ export type AddMemberResponse = Message<"cluster.v1.AddMemberResponse"> & {
  * Use `create(AddMemberResponseSchema)` to create a new message.
  */
 export const AddMemberResponseSchema: GenMessage<AddMemberResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 9);
+  messageDesc(file_cluster_v1_cluster, 10);
 
 /**
  * @generated from message cluster.v1.RemoveMemberRequest
@@ -394,7 +437,7 @@ export type RemoveMemberRequest = Message<"cluster.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 10);
+  messageDesc(file_cluster_v1_cluster, 11);
 
 /**
  * @generated from message cluster.v1.RemoveMemberResponse
@@ -407,7 +450,7 @@ export type RemoveMemberResponse = Message<"cluster.v1.RemoveMemberResponse"> & 
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 11);
+  messageDesc(file_cluster_v1_cluster, 12);
 
 /**
  * @generated from message cluster.v1.CreateTopicRequest
@@ -443,7 +486,7 @@ export type CreateTopicRequest = Message<"cluster.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 12);
+  messageDesc(file_cluster_v1_cluster, 13);
 
 /**
  * @generated from message cluster.v1.CreateTopicResponse
@@ -456,7 +499,7 @@ export type CreateTopicResponse = Message<"cluster.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 13);
+  messageDesc(file_cluster_v1_cluster, 14);
 
 /**
  * @generated from message cluster.v1.SetTopicRequest
@@ -492,7 +535,7 @@ export type SetTopicRequest = Message<"cluster.v1.SetTopicRequest"> & {
  * Use `create(SetTopicRequestSchema)` to create a new message.
  */
 export const SetTopicRequestSchema: GenMessage<SetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 14);
+  messageDesc(file_cluster_v1_cluster, 15);
 
 /**
  * @generated from message cluster.v1.SetTopicResponse
@@ -505,7 +548,7 @@ export type SetTopicResponse = Message<"cluster.v1.SetTopicResponse"> & {
  * Use `create(SetTopicResponseSchema)` to create a new message.
  */
 export const SetTopicResponseSchema: GenMessage<SetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 15);
+  messageDesc(file_cluster_v1_cluster, 16);
 
 /**
  * @generated from message cluster.v1.DeleteTopicRequest
@@ -534,7 +577,7 @@ export type DeleteTopicRequest = Message<"cluster.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 16);
+  messageDesc(file_cluster_v1_cluster, 17);
 
 /**
  * @generated from message cluster.v1.DeleteTopicResponse
@@ -547,7 +590,7 @@ export type DeleteTopicResponse = Message<"cluster.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 17);
+  messageDesc(file_cluster_v1_cluster, 18);
 
 /**
  * @generated from message cluster.v1.SetRetentionRequest
@@ -576,7 +619,7 @@ export type SetRetentionRequest = Message<"cluster.v1.SetRetentionRequest"> & {
  * Use `create(SetRetentionRequestSchema)` to create a new message.
  */
 export const SetRetentionRequestSchema: GenMessage<SetRetentionRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 18);
+  messageDesc(file_cluster_v1_cluster, 19);
 
 /**
  * @generated from message cluster.v1.SetRetentionResponse
@@ -593,7 +636,7 @@ export type SetRetentionResponse = Message<"cluster.v1.SetRetentionResponse"> & 
  * Use `create(SetRetentionResponseSchema)` to create a new message.
  */
 export const SetRetentionResponseSchema: GenMessage<SetRetentionResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 19);
+  messageDesc(file_cluster_v1_cluster, 20);
 
 /**
  * @generated from message cluster.v1.DeleteBeforeRequest
@@ -620,7 +663,7 @@ export type DeleteBeforeRequest = Message<"cluster.v1.DeleteBeforeRequest"> & {
  * Use `create(DeleteBeforeRequestSchema)` to create a new message.
  */
 export const DeleteBeforeRequestSchema: GenMessage<DeleteBeforeRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 20);
+  messageDesc(file_cluster_v1_cluster, 21);
 
 /**
  * @generated from message cluster.v1.DeleteBeforeResponse
@@ -640,7 +683,7 @@ export type DeleteBeforeResponse = Message<"cluster.v1.DeleteBeforeResponse"> & 
  * Use `create(DeleteBeforeResponseSchema)` to create a new message.
  */
 export const DeleteBeforeResponseSchema: GenMessage<DeleteBeforeResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 21);
+  messageDesc(file_cluster_v1_cluster, 22);
 
 /**
  * @generated from message cluster.v1.EraseRecordsRequest
@@ -676,7 +719,7 @@ export type EraseRecordsRequest = Message<"cluster.v1.EraseRecordsRequest"> & {
  * Use `create(EraseRecordsRequestSchema)` to create a new message.
  */
 export const EraseRecordsRequestSchema: GenMessage<EraseRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 22);
+  messageDesc(file_cluster_v1_cluster, 23);
 
 /**
  * @generated from message cluster.v1.EraseRecordsResponse
@@ -689,7 +732,7 @@ export type EraseRecordsResponse = Message<"cluster.v1.EraseRecordsResponse"> & 
  * Use `create(EraseRecordsResponseSchema)` to create a new message.
  */
 export const EraseRecordsResponseSchema: GenMessage<EraseRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 23);
+  messageDesc(file_cluster_v1_cluster, 24);
 
 /**
  * @generated from message cluster.v1.ListGroupsRequest
@@ -727,7 +770,7 @@ export type ListGroupsRequest = Message<"cluster.v1.ListGroupsRequest"> & {
  * Use `create(ListGroupsRequestSchema)` to create a new message.
  */
 export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 24);
+  messageDesc(file_cluster_v1_cluster, 25);
 
 /**
  * @generated from message cluster.v1.ListGroupsResponse
@@ -751,7 +794,7 @@ export type ListGroupsResponse = Message<"cluster.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 25);
+  messageDesc(file_cluster_v1_cluster, 26);
 
 /**
  * For consumers, the numbers are sums over the topics of the name, and the members are the workers.
@@ -820,7 +863,91 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
  * Use `create(GroupSummarySchema)` to create a new message.
  */
 export const GroupSummarySchema: GenMessage<GroupSummary> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 26);
+  messageDesc(file_cluster_v1_cluster, 27);
+
+/**
+ * @generated from message cluster.v1.ListReadersRequest
+ */
+export type ListReadersRequest = Message<"cluster.v1.ListReadersRequest"> & {
+  /**
+   * At most 50. They need not exist.
+   *
+   * @generated from field: repeated string topics = 1;
+   */
+  topics: string[];
+
+  /**
+   * @generated from field: string log = 10;
+   */
+  log: string;
+};
+
+/**
+ * Describes the message cluster.v1.ListReadersRequest.
+ * Use `create(ListReadersRequestSchema)` to create a new message.
+ */
+export const ListReadersRequestSchema: GenMessage<ListReadersRequest> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 28);
+
+/**
+ * @generated from message cluster.v1.ListReadersResponse
+ */
+export type ListReadersResponse = Message<"cluster.v1.ListReadersResponse"> & {
+  /**
+   * By topic, in the order of the request, and then by group.
+   *
+   * @generated from field: repeated cluster.v1.TopicReader readers = 1;
+   */
+  readers: TopicReader[];
+
+  /**
+   * The topics that have more groups than the answer names.
+   *
+   * @generated from field: repeated string incomplete = 2;
+   */
+  incomplete: string[];
+};
+
+/**
+ * Describes the message cluster.v1.ListReadersResponse.
+ * Use `create(ListReadersResponseSchema)` to create a new message.
+ */
+export const ListReadersResponseSchema: GenMessage<ListReadersResponse> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 29);
+
+/**
+ * A group of consumers, or a group of Kafka clients that has committed an offset in the topic.
+ *
+ * @generated from message cluster.v1.TopicReader
+ */
+export type TopicReader = Message<"cluster.v1.TopicReader"> & {
+  /**
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * @generated from field: string group = 2;
+   */
+  group: string;
+
+  /**
+   * @generated from field: cluster.v1.GroupKind kind = 3;
+   */
+  kind: GroupKind;
+
+  /**
+   * @generated from field: uint64 lag_records = 4;
+   */
+  lagRecords: bigint;
+};
+
+/**
+ * Describes the message cluster.v1.TopicReader.
+ * Use `create(TopicReaderSchema)` to create a new message.
+ */
+export const TopicReaderSchema: GenMessage<TopicReader> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 30);
 
 /**
  * @generated from message cluster.v1.DescribeGroupRequest
@@ -842,7 +969,7 @@ export type DescribeGroupRequest = Message<"cluster.v1.DescribeGroupRequest"> & 
  * Use `create(DescribeGroupRequestSchema)` to create a new message.
  */
 export const DescribeGroupRequestSchema: GenMessage<DescribeGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 27);
+  messageDesc(file_cluster_v1_cluster, 31);
 
 /**
  * @generated from message cluster.v1.DescribeGroupResponse
@@ -908,7 +1035,7 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
  * Use `create(DescribeGroupResponseSchema)` to create a new message.
  */
 export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 28);
+  messageDesc(file_cluster_v1_cluster, 32);
 
 /**
  * The state of consumers in one topic. A lane is the unfinished records that must keep their order.
@@ -982,7 +1109,7 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
  * Use `create(GroupTopicSchema)` to create a new message.
  */
 export const GroupTopicSchema: GenMessage<GroupTopic> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 29);
+  messageDesc(file_cluster_v1_cluster, 33);
 
 /**
  * The first record of a lane.
@@ -1053,7 +1180,7 @@ export type GroupLane = Message<"cluster.v1.GroupLane"> & {
  * Use `create(GroupLaneSchema)` to create a new message.
  */
 export const GroupLaneSchema: GenMessage<GroupLane> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 30);
+  messageDesc(file_cluster_v1_cluster, 34);
 
 /**
  * @generated from message cluster.v1.GroupMember
@@ -1087,7 +1214,7 @@ export type GroupMember = Message<"cluster.v1.GroupMember"> & {
  * Use `create(GroupMemberSchema)` to create a new message.
  */
 export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 31);
+  messageDesc(file_cluster_v1_cluster, 35);
 
 /**
  * @generated from message cluster.v1.GroupPartition
@@ -1144,7 +1271,7 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
  * Use `create(GroupPartitionSchema)` to create a new message.
  */
 export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 32);
+  messageDesc(file_cluster_v1_cluster, 36);
 
 /**
  * @generated from message cluster.v1.ResetGroupRequest
@@ -1214,7 +1341,7 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
  * Use `create(ResetGroupRequestSchema)` to create a new message.
  */
 export const ResetGroupRequestSchema: GenMessage<ResetGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 33);
+  messageDesc(file_cluster_v1_cluster, 37);
 
 /**
  * @generated from message cluster.v1.ResetGroupResponse
@@ -1238,7 +1365,7 @@ export type ResetGroupResponse = Message<"cluster.v1.ResetGroupResponse"> & {
  * Use `create(ResetGroupResponseSchema)` to create a new message.
  */
 export const ResetGroupResponseSchema: GenMessage<ResetGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 34);
+  messageDesc(file_cluster_v1_cluster, 38);
 
 /**
  * @generated from message cluster.v1.ResetPartition
@@ -1267,7 +1394,7 @@ export type ResetPartition = Message<"cluster.v1.ResetPartition"> & {
  * Use `create(ResetPartitionSchema)` to create a new message.
  */
 export const ResetPartitionSchema: GenMessage<ResetPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 35);
+  messageDesc(file_cluster_v1_cluster, 39);
 
 /**
  * @generated from message cluster.v1.DeleteGroupRequest
@@ -1289,7 +1416,7 @@ export type DeleteGroupRequest = Message<"cluster.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 36);
+  messageDesc(file_cluster_v1_cluster, 40);
 
 /**
  * @generated from message cluster.v1.DeleteGroupResponse
@@ -1302,7 +1429,7 @@ export type DeleteGroupResponse = Message<"cluster.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 37);
+  messageDesc(file_cluster_v1_cluster, 41);
 
 /**
  * @generated from message cluster.v1.RedriveGroupRequest
@@ -1331,7 +1458,7 @@ export type RedriveGroupRequest = Message<"cluster.v1.RedriveGroupRequest"> & {
  * Use `create(RedriveGroupRequestSchema)` to create a new message.
  */
 export const RedriveGroupRequestSchema: GenMessage<RedriveGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 38);
+  messageDesc(file_cluster_v1_cluster, 42);
 
 /**
  * @generated from message cluster.v1.RedriveGroupResponse
@@ -1355,7 +1482,7 @@ export type RedriveGroupResponse = Message<"cluster.v1.RedriveGroupResponse"> & 
  * Use `create(RedriveGroupResponseSchema)` to create a new message.
  */
 export const RedriveGroupResponseSchema: GenMessage<RedriveGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 39);
+  messageDesc(file_cluster_v1_cluster, 43);
 
 /**
  * Names a record as GroupLane does.
@@ -1405,7 +1532,7 @@ export type SkipRecordRequest = Message<"cluster.v1.SkipRecordRequest"> & {
  * Use `create(SkipRecordRequestSchema)` to create a new message.
  */
 export const SkipRecordRequestSchema: GenMessage<SkipRecordRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 40);
+  messageDesc(file_cluster_v1_cluster, 44);
 
 /**
  * @generated from message cluster.v1.SkipRecordResponse
@@ -1424,7 +1551,7 @@ export type SkipRecordResponse = Message<"cluster.v1.SkipRecordResponse"> & {
  * Use `create(SkipRecordResponseSchema)` to create a new message.
  */
 export const SkipRecordResponseSchema: GenMessage<SkipRecordResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 41);
+  messageDesc(file_cluster_v1_cluster, 45);
 
 /**
  * @generated from enum cluster.v1.MemberRole
@@ -1739,6 +1866,16 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof ListGroupsRequestSchema;
     output: typeof ListGroupsResponseSchema;
+  },
+  /**
+   * Lists the groups that read some topics, with their lag in each.
+   *
+   * @generated from rpc cluster.v1.Cluster.ListReaders
+   */
+  listReaders: {
+    methodKind: "unary";
+    input: typeof ListReadersRequestSchema;
+    output: typeof ListReadersResponseSchema;
   },
   /**
    * The members of a consumer group, its committed offsets and its lag.

@@ -1,0 +1,205 @@
+import assert from "node:assert/strict";
+import { describe, test } from "node:test";
+import { ManualClock } from "../../../test/log/manual-clock.ts";
+import type { ClusterMember, ClusterStatus } from "../../api/index.ts";
+import { ProglogError } from "../../base/index.ts";
+import type { ArchiveStatus, Observer } from "../../base/index.ts";
+import { completeConfig } from "../config/config.ts";
+import * as limits from "../limits.ts";
+import { startObservation } from "../observation.ts";
+import { LeaderStatus } from "./leader-status.ts";
+import { Readings } from "./readings.ts";
+import { differencesOf, warningsOf } from "./warnings.ts";
+import type { ServerFacts } from "./warnings.ts";
+
+const GiB = 2 ** 30;
+const DAY_S = 86_400;
+
+function member(name: string, matchedIndex = 20_000, silentMs = 0): ClusterMember {
+  const isLeader = name === "a";
+  return { name, replicaId: 1, role: "voter", isLeader, rpcAddress: "", matchedIndex, silentMs };
+}
+
+const STORAGE = { topics: 1, partitions: 1, sizeBytes: 0, retentionTotalBytes: 0 };
+const HEALTHY: ClusterStatus = {
+  clusterName: "c",
+  clusterId: "c",
+  answeredBy: "a",
+  leader: "a",
+  term: 1,
+  commitIndex: 20_000,
+  lastIndex: 20_000,
+  lowest: 0,
+  next: 0,
+  retention: { retentionBytes: 0, retentionMs: 0 },
+  storage: STORAGE,
+  damaged: false,
+  members: [member("a"), member("b")],
+};
+const ARCHIVE: ArchiveStatus = {
+  location: "x",
+  state: "archiving",
+  archivedIndex: 1,
+  lagMs: 69_000,
+  problem: null,
+};
+
+/** A server that exports no metrics. */
+function server() {
+  const config = completeConfig({ telemetry: false, archiveInterval: 10_000 });
+  const { observer, read } = startObservation(config, "a", {});
+  const clock = new ManualClock();
+  const facts: ServerFacts = {
+    config,
+    readiness: { ready: true },
+    space: { freeBytes: 100 * GiB, reserveBytes: GiB / 8 },
+    readings: new Readings(read, clock),
+    nowMs: 0,
+  };
+  const said = (status: Partial<ClusterStatus> = {}, more: Partial<ServerFacts> = {}): string =>
+    warningsOf({ ...HEALTHY, ...status }, { ...facts, ...more })
+      .map(({ severity, code, message }) => `${severity} ${code}: ${message}`)
+      .join("\n");
+  return { observer, clock, said };
+}
+
+function measure(observer: Observer, name: string, count: number, seconds: number): void {
+  for (let at = 0; at < count; at++) observer.measure(name, seconds);
+}
+
+describe("warnings", () => {
+  test("of the cluster, the disk and the archive", () => {
+    const { said } = server();
+    const space = (freeBytes: number) => ({ space: { freeBytes, reserveBytes: GiB / 8 } });
+    const readiness = { ready: false, reason: "the server is catching up" } as const;
+    assert.equal(
+      said({ archive: ARCHIVE, members: [member("b", 10_000, 1_999)] }, space(2 * GiB)),
+      "",
+    );
+    assert.match(said({ leader: "" }, { readiness }), /^critical no-leader: a knows no leader.*$/);
+    assert.match(said({ leader: "b" }, { readiness }), /^warning not-ready: a .*catching up\.$/);
+    assert.match(
+      said({ members: [member("b", 0, 180_000)] }),
+      /^warning member-silent: b .* 3 minutes.*$/,
+    );
+    assert.match(said({ members: [member("b", 9_999)] }), /member-behind: b is 10,001 entries/);
+    assert.match(said({ damaged: true }), /^warning repairing: a /);
+    assert.match(said({}, space(GiB)), /^warning disk-low: .* 1\.0 GiB free\. Below 128 MiB/);
+    assert.match(said({}, space(0)), /^critical disk-full: .*$/);
+    assert.match(said({}, { config: { fsync: "relaxed", archiveInterval: 1 } }), /fsync-relaxed/);
+    assert.match(said({ archive: { ...ARCHIVE, lagMs: 71_000 } }), /archive-behind: .* 71 seconds/);
+    const failing = { ...ARCHIVE, state: "retrying", problem: "no route" } as const;
+    assert.match(said({ archive: failing }), /^warning archive-failing: .*: no route\.$/);
+    assert.match(said({ archive: { ...failing, state: "stopped" } }), /^critical archive-stopped/);
+  });
+
+  const gauges: readonly (readonly [string, Record<string, string>, number, number, RegExp])[] = [
+    [
+      "tls_certificate_not_after_timestamp_seconds",
+      { files: "peer_tls", kind: "authority" },
+      14 * DAY_S,
+      3 * DAY_S,
+      /^warning certificate-expires: .*--peer-tls-ca-file .* 3 days/,
+    ],
+    [
+      "tls_certificate_not_after_timestamp_seconds",
+      { files: "server_tls", kind: "certificate" },
+      15 * DAY_S,
+      -1,
+      /^critical certificate-expired: .*--server-tls-cert-file/,
+    ],
+    ["policy_reload_failed", {}, 0, 1, /reload-failed: .*access list/],
+    ["log_scrub_damaged_ranges_total", {}, 0, 2, /^critical damage: .* 2 damaged ranges/],
+    ["table_used_ratio", { table: "partitions" }, 0.79, 0.85, /85 % of the table partitions/],
+    [
+      "consumer_group_dead_records",
+      { group: "g", topic: "t" },
+      0,
+      1,
+      /g has 1 dead letter of t\.$/,
+    ],
+    [
+      "consumer_group_oldest_age_seconds",
+      { group: "g", topic: "t" },
+      900,
+      960,
+      /stuck: .*16 minutes/,
+    ],
+  ];
+  for (const [name, labels, good, bad, expected] of gauges) {
+    test(`of ${name} at ${bad}, but not at ${good}`, () => {
+      const { observer, said } = server();
+      observer.gauge(name, good, labels);
+      assert.equal(said(), "");
+      observer.gauge(name, bad, labels);
+      assert.match(said(), expected);
+    });
+  }
+
+  test("of slow and rejected appends end after some minutes", () => {
+    const { observer, clock, said } = server();
+    measure(observer, "append_duration_seconds", 990, 0.5);
+    measure(observer, "append_duration_seconds", 10, 0.6);
+    assert.equal(said(), "");
+    measure(observer, "append_duration_seconds", 1, 60);
+    assert.match(said(), /^warning appends-slow: 11 of the last 1,001 appends/);
+    measure(observer, "log_fsync_duration_seconds", 5, 0.3);
+    observer.count("append_failures_total", 3, { code: "RESOURCE_EXHAUSTED" });
+    clock.advance(limits.statusSampleIntervalMs);
+    assert.match(said(), /^warning appends-refused: a has rejected 3 .*\nwarning fsync-slow: .*$/);
+    clock.advance(limits.statusWindowMs);
+    assert.equal(said(), "");
+  });
+
+  test("of settings that differ from the leader's", () => {
+    const codes = (own: Partial<ClusterStatus>): string[] =>
+      [...differencesOf({ ...HEALTHY, ...own }, HEALTHY)].map(({ code }) => code);
+    assert.deepEqual(codes({}), []);
+    const storage = { ...STORAGE, retentionTotalBytes: 1 };
+    assert.deepEqual(codes({ storage, archive: ARCHIVE }), [
+      "retention-differs",
+      "archive-differs",
+    ]);
+  });
+});
+
+describe("the leader's status on a follower", () => {
+  function follower() {
+    const calls: { resolve(status: ClusterStatus): void; reject(error: Error): void }[] = [];
+    const clock = new ManualClock();
+    const ask = (): Promise<ClusterStatus> =>
+      new Promise((resolve, reject) => calls.push({ resolve, reject }));
+    return { calls, clock, leader: new LeaderStatus(ask, clock) };
+  }
+
+  test("a leader that stops answering delays one request briefly, and gets one call", async () => {
+    const { calls, clock, leader } = follower();
+    const first = leader.refresh(HEALTHY);
+    calls[0]?.resolve(HEALTHY);
+    await first;
+    const second = leader.refresh(HEALTHY);
+    clock.advance(limits.leaderStatusWaitMs);
+    await second;
+    await leader.refresh(HEALTHY);
+    assert.deepEqual([calls.length, leader.of(HEALTHY)], [2, HEALTHY]);
+    const next = { ...HEALTHY, leader: "b", answeredBy: "b", term: 2 };
+    assert.equal(leader.of(next), undefined);
+    clock.advance(limits.leaderStatusAgeMsMax);
+    assert.equal(leader.of(HEALTHY), undefined);
+
+    const third = leader.refresh(next);
+    calls[2]?.resolve(next);
+    await third;
+    calls[1]?.reject(new ProglogError("DEADLINE_EXCEEDED", "too late"));
+    await new Promise(setImmediate);
+    assert.equal(leader.of(next), next);
+  });
+
+  test("the follower's own answer is not taken for the leader's", async () => {
+    const { calls, leader } = follower();
+    const asked = leader.refresh(HEALTHY);
+    calls[0]?.resolve({ ...HEALTHY, answeredBy: "b" });
+    await asked;
+    assert.equal(leader.of(HEALTHY), undefined);
+  });
+});

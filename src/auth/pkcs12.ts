@@ -1,0 +1,135 @@
+/**
+ * Writes a PKCS #12 file (RFC 7292), in which browsers import a certificate with its key. Node encrypts
+ * the key (PBES2 with AES-256); this file adds the container and its HMAC-SHA-256.
+ */
+import {
+  createHash,
+  createHmac,
+  createPrivateKey,
+  randomBytes,
+  X509Certificate,
+} from "node:crypto";
+import type { KeyPairPem } from "./issue-certificate.ts";
+
+const TAG = {
+  integer: 0x02,
+  octets: 0x04,
+  null: 0x05,
+  oid: 0x06,
+  bmpString: 0x1e,
+  sequence: 0x30,
+  set: 0x31,
+  explicit0: 0xa0,
+} as const;
+
+/** Object identifiers, in their encoding. */
+const OID = {
+  data: "2a864886f70d010701", // 1.2.840.113549.1.7.1
+  friendlyName: "2a864886f70d010914", // 1.2.840.113549.1.9.20
+  localKeyId: "2a864886f70d010915", // 1.2.840.113549.1.9.21
+  x509Certificate: "2a864886f70d01091601", // 1.2.840.113549.1.9.22.1
+  shroudedKeyBag: "2a864886f70d010c0a0102", // 1.2.840.113549.1.12.10.1.2
+  certBag: "2a864886f70d010c0a0103", // 1.2.840.113549.1.12.10.1.3
+  sha256: "608648016503040201", // 2.16.840.1.101.3.4.2.1
+} as const;
+
+const VERSION = 3;
+/** As many as Node uses for the key. They do not protect a weak password, so this file makes its own. */
+const ITERATIONS = 2_048;
+const PASSWORD_BYTES = 12;
+const SHA256_BLOCK_BYTES = 64;
+/** Tells the key of the MAC from other derived keys (appendix B.3). */
+const MAC_PURPOSE = 3;
+
+const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
+
+export interface Pkcs12 {
+  readonly bytes: Buffer;
+  /** Random. */
+  readonly password: string;
+}
+
+/** `pair.cert` may go on with intermediate certificates. `label` is the name that a browser shows. */
+export function createPkcs12(pair: KeyPairPem, label: string): Pkcs12 {
+  const password = randomBytes(PASSWORD_BYTES).toString("hex");
+  const certificates = (pair.cert.match(CERTIFICATE) ?? []).map(
+    (pem) => new X509Certificate(pem).raw,
+  );
+  const keyId = createHash("sha256")
+    .update(certificates[0] ?? "")
+    .digest();
+  // These tie the key to the first certificate.
+  const attributes = der(
+    TAG.set,
+    ...[
+      sequence(oid("friendlyName"), der(TAG.set, der(TAG.bmpString, utf16(label)))),
+      sequence(oid("localKeyId"), der(TAG.set, der(TAG.octets, keyId))),
+      // DER orders the elements of a set by their bytes.
+    ].sort((a, b) => a.compare(b)),
+  );
+  const certificateBags = certificates.map((raw, at) => {
+    const bag = sequence(oid("x509Certificate"), der(TAG.explicit0, der(TAG.octets, raw)));
+    return sequence(oid("certBag"), der(TAG.explicit0, bag), ...(at === 0 ? [attributes] : []));
+  });
+  const key = createPrivateKey(pair.key).export({
+    type: "pkcs8",
+    format: "der",
+    cipher: "aes-256-cbc",
+    passphrase: password,
+  });
+  const keyBag = sequence(oid("shroudedKeyBag"), der(TAG.explicit0, key), attributes);
+  const safe = sequence(data(sequence(...certificateBags)), data(sequence(keyBag)));
+  const version = der(TAG.integer, Buffer.of(VERSION));
+  return { bytes: sequence(version, data(safe), macOf(safe, password)), password };
+}
+
+function macOf(content: Buffer, password: string): Buffer {
+  const salt = randomBytes(16);
+  // Appendix B.2. The key has the size of one hash, so the first round is the only one.
+  let key = Buffer.concat([
+    Buffer.alloc(SHA256_BLOCK_BYTES, MAC_PURPOSE),
+    inWholeBlocks(salt),
+    inWholeBlocks(utf16(`${password}\0`)),
+  ]);
+  for (let round = 0; round < ITERATIONS; round++) key = createHash("sha256").update(key).digest();
+  const digest = createHmac("sha256", key).update(content).digest();
+  return sequence(
+    sequence(sequence(oid("sha256"), der(TAG.null)), der(TAG.octets, digest)),
+    der(TAG.octets, salt),
+    der(TAG.integer, bigEndian(ITERATIONS)),
+  );
+}
+
+/** Repeats the bytes up to the end of a block. */
+function inWholeBlocks(bytes: Buffer): Buffer {
+  return Buffer.alloc(Math.ceil(bytes.length / SHA256_BLOCK_BYTES) * SHA256_BLOCK_BYTES, bytes);
+}
+
+function utf16(text: string): Buffer {
+  return Buffer.from(text, "utf16le").swap16();
+}
+
+/** A `ContentInfo` without encryption. */
+function data(content: Buffer): Buffer {
+  return sequence(oid("data"), der(TAG.explicit0, der(TAG.octets, content)));
+}
+
+function oid(name: keyof typeof OID): Buffer {
+  return der(TAG.oid, Buffer.from(OID[name], "hex"));
+}
+
+function sequence(...elements: readonly Buffer[]): Buffer {
+  return der(TAG.sequence, ...elements);
+}
+
+function der(tag: number, ...parts: readonly Buffer[]): Buffer {
+  const content = Buffer.concat(parts);
+  const length = bigEndian(content.length);
+  const head = content.length < 0x80 ? Buffer.of(tag) : Buffer.of(tag, 0x80 | length.length);
+  return Buffer.concat([head, length, content]);
+}
+
+function bigEndian(value: number): Buffer {
+  const hex = value.toString(16);
+  return Buffer.from(hex.length % 2 === 0 ? hex : `0${hex}`, "hex");
+}
