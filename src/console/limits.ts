@@ -36,4 +36,4 @@ export const errorBytes = 2_000;
 export const readersShown = 2;
 /** A follower is shown as absent after this silence, and as behind with so many missing entries. */
 export const silentMsMax = 2_000;
-export const behindEntriesMax = 1_000;
+export const behindEntriesMax = 10_000;

@@ -102,7 +102,7 @@ export function DeadLetters({ group, topic, may, suffix }: FailuresProps): VNode
     </>
   );
   const note = mayRead
-    ? "The group has given these records up, and has continued without them."
+    ? "These records have failed for good, and the group has continued without them."
     : `Reading them needs the permission “consume” for ${deadTopic}.`;
   return (
     <>

@@ -63,8 +63,8 @@ export function ResetDialog(
     <FormDialog title="Reset offsets" action="Reset" onSubmit={reset} onClose={onClose}>
       {members > 0 && (
         <Notice tone="warning">
-          The group has {plural(members, group.kind === "kafka" ? "member" : "worker")}. A reset is
-          refused while one is running.
+          The group has {plural(members, group.kind === "kafka" ? "member" : "worker")}. Stop{" "}
+          {members === 1 ? "it" : "them"} first.
         </Notice>
       )}
       <div class="field-pair">

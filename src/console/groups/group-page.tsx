@@ -17,7 +17,7 @@ import {
   sentence,
   Stat,
 } from "../kit/index.ts";
-import { usePoll } from "../state/poll.ts";
+import { useLatest, usePoll } from "../state/poll.ts";
 import { hrefOf } from "../state/router.ts";
 import { type Point, withPoint } from "../state/series.ts";
 import { log } from "../state/server.ts";
@@ -54,7 +54,8 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
   const group = data?.group;
   const { topics: consumed = [], partitions = [] } = group ?? {};
   const topics = [...new Set([...consumed, ...partitions].map(({ topic }) => topic))];
-  const may = usePermissions([...topics, ...consumed.map(({ deadTopic }) => deadTopic)]).data;
+  const permissions = usePermissions([...topics, ...consumed.map(({ deadTopic }) => deadTopic)]);
+  const may = useLatest(permissions.data);
   const title = printable(name) || "Group";
   if (
     error !== undefined &&
@@ -85,7 +86,7 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
   const badges = group && (
     <>
       <GroupState state={group.state} isBadge />
-      <Badge>{KIND_NAMES[group.kind]}</Badge>
+      {group.kind === "kafka" && <Badge>{KIND_NAMES.kafka}</Badge>}
     </>
   );
   const close = (): void => open(undefined);
@@ -101,7 +102,7 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
           <Button icon="trash" label="Delete group" onClick={() => open("delete")} />
         )}
       </PageHeader>
-      <Problem error={error} />
+      <Problem error={error ?? permissions.error} />
       {group && <Notices group={group} />}
       <Figures group={group} topics={topics.length} />
       <Chart
@@ -129,8 +130,8 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
         })}
       {group && (may !== undefined || consumed.length === 0) && (
         <>
-          <Offsets group={group} />
           <Members group={group} />
+          <Offsets group={group} />
         </>
       )}
       {group && dialog === "reset" && (

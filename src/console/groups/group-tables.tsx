@@ -102,7 +102,12 @@ function KafkaMembers({ group: { members, partitions } }: Of): VNode {
     },
     { title: "Member", hiddenOn: "phone", cell: (member) => id(member.id) },
     { title: "Instance", width: "m", hiddenOn: "tablet", cell: ({ instanceId }) => id(instanceId) },
-    { title: "Host", width: "m", cell: ({ clientHost }) => id(clientHost) },
+    {
+      title: "Host",
+      width: "m",
+      hiddenOn: "phone",
+      cell: ({ clientHost }) => id(clientHost.replace(/^\//, "")),
+    },
     {
       title: "Partitions",
       width: "s",

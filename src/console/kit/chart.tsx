@@ -160,8 +160,8 @@ export function Chart(props: ChartProps): VNode {
           const value = shown?.values[at] ?? null;
           return (
             <span key={line}>
-              <strong>{value === null ? "–" : format(value)}</strong> {line}
               {lines.length > 1 && <i />}
+              <strong>{value === null ? "–" : format(value)}</strong> {line}
             </span>
           );
         })}

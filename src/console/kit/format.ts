@@ -39,6 +39,21 @@ export function formatDuration(ms: number): string {
   return inLargestUnit(Math.round(ms * 100) / 100, TIME_UNITS);
 }
 
+export const TIME_UNIT_NAMES: Readonly<Record<string, string>> = {
+  ms: "ms",
+  s: "seconds",
+  min: "minutes",
+  h: "hours",
+  d: "days",
+};
+
+/** A time that a person has chosen: `1 day`, `45 minutes`. */
+export function formatPeriod(ms: number): string {
+  const [number = "", unit = ""] = formatDuration(ms).split(" ");
+  const name = TIME_UNIT_NAMES[unit] ?? unit;
+  return `${number} ${number === "1" && unit !== "ms" ? name.slice(0, -1) : name}`;
+}
+
 /** A time that keeps growing, in whole units: `12 s`, `3 min`. */
 export function formatAge(ms: number): string {
   const unit = Object.values(TIME_UNITS).findLast((each) => ms >= each) ?? 1;

@@ -11,11 +11,10 @@ import {
   formatCount,
   formatDuration,
   formatShort,
-  Notice,
+  Icon,
   PageHeader,
   plural,
   Problem,
-  sentence,
   Snippets,
   Stat,
 } from "../kit/index.ts";
@@ -47,15 +46,7 @@ export function OverviewPage(): VNode {
         )}
       </PageHeader>
       <Problem error={permissions.error ?? monitored.error} />
-      {status?.warnings.map(({ code, severity, message, advice }, at) => (
-        <Notice
-          key={`${code} ${at}`}
-          tone={severity === "critical" ? "danger" : "warning"}
-          title={sentence(message)}
-        >
-          {sentence(advice)}
-        </Notice>
-      ))}
+      {status !== undefined && status.warnings.length > 0 && <Warnings status={status} />}
       <dl class="stats">
         <Stat label="Leader" tone={status?.leader === null ? "danger" : undefined}>
           {status && printable(status.leader ?? "None")}
@@ -99,6 +90,41 @@ function Health({ status: { warnings } }: { readonly status: ServerStatus }): VN
     <Badge tone={isCritical ? "danger" : "warning"} dot>
       {plural(warnings.length, isCritical ? "problem" : "warning")}
     </Badge>
+  );
+}
+
+const OF_GROUPS: ReadonlySet<string> = new Set(["consumer-stuck", "dead-letters"]);
+
+const COMMAND = /(proglog (?:group|cluster|log) [a-z-]+(?: \S+(?=\.$))?)/;
+
+function withCommands(text: string): (VNode | string)[] {
+  return text
+    .split(COMMAND)
+    .map((part, at) => (at % 2 === 0 ? part : <code class="literal">{part}</code>));
+}
+
+/** It is no live region, because the times in its texts change every second. */
+function Warnings({ status }: { readonly status: ServerStatus }): VNode {
+  return (
+    <ul class="card warnings" aria-label="Warnings">
+      {status.warnings.map(({ code, severity, message, advice }, at) => (
+        <li key={`${code} ${at}`} class={severity === "critical" ? "danger" : "warning"}>
+          <Icon name={severity === "critical" ? "error" : "warning"} />
+          <div>
+            <strong>
+              {severity === "critical" && <span class="unseen">Critical: </span>}
+              {printable(message)}
+            </strong>
+            <p class="muted">{withCommands(printable(advice))}</p>
+          </div>
+          {OF_GROUPS.has(code) && (
+            <a class="button small not-on-phone" href={hrefOf("/groups")}>
+              Show groups
+            </a>
+          )}
+        </li>
+      ))}
+    </ul>
   );
 }
 

@@ -49,8 +49,8 @@ const ADDRESS: Column<Listed> = {
   ),
 };
 
-function stateOf({ behindEntries, silentMs }: MemberStatus): VNode {
-  if (silentMs !== null && silentMs > limits.silentMsMax) {
+function stateOf({ isLeader, behindEntries, silentMs }: MemberStatus): VNode {
+  if (silentMs !== null && silentMs >= limits.silentMsMax) {
     return <span class="row with-dot danger toned">Silent for {formatAge(silentMs)}</span>;
   }
   if (behindEntries === null) return <span class="row with-dot muted">Unknown</span>;

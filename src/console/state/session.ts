@@ -6,7 +6,7 @@ import type { ClientPermissions, ServerActivity, ServerStatus } from "../../brow
 import * as limits from "../limits.ts";
 import { type Polled, usePoll } from "./poll.ts";
 import { type Point, quantileMs, rateOf, type Sample, withPoint, withSample } from "./series.ts";
-import { log } from "./server.ts";
+import { log, rpcAddress } from "./server.ts";
 
 /** The status, with its history since the page was opened. */
 export interface Monitored {
@@ -40,6 +40,7 @@ export function useSession(): Session {
 async function monitor(signal: AbortSignal, before: Monitored | undefined): Promise<Monitored> {
   const status = await log.status({ signal });
   const { activity, uptimeMs, server } = status;
+  rpcAddress.set(status.members.find(({ name }) => name === server)?.rpcAddress ?? "");
   // Totals begin again when the server restarts.
   const isSameRun = before?.status.server === server && before.status.uptimeMs <= uptimeMs;
   const samples = withSample(isSameRun ? before.samples : [], { atMs: uptimeMs, value: activity });

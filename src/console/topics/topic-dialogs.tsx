@@ -9,6 +9,7 @@ import {
   Field,
   FormDialog,
   Notice,
+  TIME_UNIT_NAMES,
   TIME_UNITS,
   toast,
 } from "../kit/index.ts";
@@ -20,7 +21,7 @@ interface Closable {
   readonly onClose: () => void;
 }
 
-const NAME_RULE = `Up to ${limits.topicNameCharsMax} letters, digits, “.”, “_” and “-”.`;
+const NAME_RULE = `Up to ${limits.topicNameCharsMax} letters, digits, dots, underscores and hyphens.`;
 const NEW_TOPIC = formOf(DEFAULT_PARTITIONS, {});
 
 export function CreateTopicDialog({ onClose }: Closable): VNode {
@@ -58,7 +59,7 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
         min={1}
         form={form}
         onChange={setForm}
-        hint="Records of one key stay in one partition, in order. You can add partitions later."
+        hint="The records of one key stay in one partition. You can add more later."
       />
       <Retention form={form} onChange={setForm} />
       <Others form={form} onChange={setForm} />
@@ -206,7 +207,9 @@ function Limit({ label, unitLabel, units, amount, onChange }: LimitProps): VNode
             onChange={(event) => onChange({ ...amount, unit: event.currentTarget.value })}
           >
             {Object.keys(units).map((unit) => (
-              <option key={unit}>{unit}</option>
+              <option key={unit} value={unit}>
+                {TIME_UNIT_NAMES[unit] ?? unit}
+              </option>
             ))}
           </select>
         </div>

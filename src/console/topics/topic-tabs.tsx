@@ -12,7 +12,7 @@ import {
   Empty,
   formatBytes,
   formatCount,
-  formatDuration,
+  formatPeriod,
   Notice,
   Problem,
   Snippets,
@@ -144,7 +144,7 @@ function settingsOf({ name: topic, settings }: TopicInfo): Setting[] {
 /** A number of milliseconds or bytes in the unit that a person would choose. */
 function meaningOf({ name, value }: Setting): string | undefined {
   const format = name.endsWith(".ms")
-    ? formatDuration
+    ? formatPeriod
     : name.endsWith(".bytes")
       ? formatBytes
       : undefined;
@@ -196,7 +196,7 @@ export function Settings({
     <>
       <Card
         title="Settings"
-        note="They have Kafka’s names. Retention applies to each partition."
+        note="The names are Kafka’s. Retention applies to each partition."
         actions={mayChange && <Button onClick={() => open("change")}>Change</Button>}
       >
         <Table

@@ -1,7 +1,7 @@
 /** The totals of topics, with their rates. */
 import { retentionOf } from "../../base/index.ts";
 import type { PageOptions, TopicInfo, TopicTotals } from "../../browser/index.ts";
-import { formatBytes, formatDuration } from "../kit/index.ts";
+import { formatBytes, formatPeriod } from "../kit/index.ts";
 import { rateOf, type Sample, withSample } from "../state/series.ts";
 import { log } from "../state/server.ts";
 
@@ -35,7 +35,7 @@ export async function loadTotals(
 export function retentionText(settings: TopicInfo["settings"]): string | undefined {
   const { retentionMs, retentionBytes } = retentionOf(settings);
   const limits = [
-    ...(retentionMs < 0 ? [] : [formatDuration(retentionMs)]),
+    ...(retentionMs < 0 ? [] : [formatPeriod(retentionMs)]),
     ...(retentionBytes < 0 ? [] : [formatBytes(retentionBytes)]),
   ];
   return limits.length === 0 ? undefined : limits.join(", ");
