@@ -72,6 +72,7 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/package.system",
       "/kafka-tools.",
       "/runners.",
+      "/console.system",
       "/upgrade",
       "/fresh-clone.",
       "/memory",

@@ -4,7 +4,11 @@ import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { after, describe, test } from "node:test";
 import { root } from "../../support/root.ts";
+import { accessTests } from "./access.ts";
+import { groupTests } from "./groups.ts";
+import { overviewTests } from "./overview.ts";
 import { closeBrowser, needsBrowser } from "./rig.ts";
+import { topicTests } from "./topics.ts";
 
 test("the console has at most 150 KB compressed", () => {
   const folder = join(root, "dist", "console");
@@ -17,4 +21,8 @@ test("the console has at most 150 KB compressed", () => {
 // The tests mostly wait for the next poll of a page.
 describe("the console", { ...needsBrowser, concurrency: 3 }, () => {
   after(closeBrowser);
+  overviewTests();
+  topicTests();
+  groupTests();
+  accessTests();
 });

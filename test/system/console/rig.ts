@@ -18,7 +18,7 @@ export const needsBrowser: { skip?: string } = skipUnless(PROGRAM !== undefined,
 
 /** Text of a user that would run a script if it became markup. */
 export const MARKUP = "<img src=x onerror=alert(1)>";
-export const DESKTOP = { width: 1360, height: 860 } as const;
+export const DESKTOP = { width: 1360, height: 900 } as const;
 export const PHONE = { width: 390, height: 844 } as const;
 
 let launched: Promise<Browser> | undefined;

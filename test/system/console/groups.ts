@@ -1,0 +1,121 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Kafka, logLevel } from "kafkajs";
+import { connect } from "../../../src/browser/index.ts";
+import { startTestServer } from "../../../src/testing/index.ts";
+import { until } from "../../support/cluster.ts";
+import { commitOffsets, ODD_NAME } from "../../support/consumer-groups.ts";
+import { expectAccessible, MARKUP, untilFigure, visit } from "./rig.ts";
+
+const HOUR_MS = 3_600_000;
+
+export function groupTests(): void {
+  test("a person skips a stuck record, sends its dead letter again, and discards another", async () => {
+    await using server = await startTestServer({ topics: ["orders"] });
+    await using visitor = await visit(`${server.httpUrl}/console/groups`);
+    const { page } = visitor;
+    const dialog = page.getByRole("dialog");
+    await page.getByText("No groups yet").waitFor();
+    await expectAccessible(page);
+
+    const orders = server.client().topic("orders");
+    for (const value of ["poison", "behind"]) await orders.produce({ key: MARKUP, value });
+    await orders.produce({ key: "other", value: MARKUP });
+    const handled: string[] = [];
+    let isRepaired = false;
+    const backoff = { delayMsMin: HOUR_MS, delayMsMax: HOUR_MS };
+    await using consumer = orders.consumer("billing", { backoff, onError: () => undefined });
+    void consumer.run((record) => {
+      if (record.text() === MARKUP) record.reject(`rejected ${MARKUP}`);
+      else if (record.text() === "poison" && !isRepaired) throw new Error(`failed ${MARKUP}`);
+      else handled.push(record.text());
+    });
+    await page.getByRole("link", { name: "billing" }).click();
+    const stuck = page.getByRole("region", { name: "Stuck keys" });
+    const dead = page.getByRole("region", { name: "Dead letters" });
+    await stuck.getByRole("link", { name: MARKUP }).waitFor();
+    await stuck.getByText(`failed ${MARKUP}`).waitFor();
+    await dead.getByText(`rejected ${MARKUP}`).waitFor();
+    await dead.getByText(MARKUP, { exact: true }).waitFor();
+    await page.getByRole("img", { name: /^Lag in the last .* to 2,/ }).waitFor();
+    await expectAccessible(page);
+
+    await dead.getByRole("button", { name: "Discard" }).click();
+    await dialog.getByLabel("to confirm").fill("orders.billing.dead");
+    await page.keyboard.press("Enter");
+    await untilFigure(page, "Dead letters", "0");
+
+    await stuck.getByRole("button", { name: "Skip" }).click();
+    await dialog.getByRole("button", { name: "Skip record" }).click();
+    await dead.getByRole("link", { name: MARKUP }).waitFor();
+    await until(() => handled.includes("behind"), "the key does not continue");
+
+    isRepaired = true;
+    await dead.getByRole("button", { name: "Send again" }).click();
+    await dialog.getByRole("button", { name: "Send again" }).click();
+    await untilFigure(page, "Dead letters", "0");
+    await until(() => handled.includes("poison"), "the dead letter is not handled");
+    assert.deepEqual(handled, ["behind", "poison"]);
+  });
+
+  test("a group of Kafka's clients shows its members, and is reset and deleted when they have left", async (t) => {
+    await using server = await startTestServer({ topics: ["orders"] });
+    const log = connect(server.httpUrl);
+    const hourAgoMs = Math.floor(Date.now() / 60_000) * 60_000 - HOUR_MS;
+    const records = [0, 1, 2, 3].map((at) => ({
+      value: "x",
+      timestampMs: hourAgoMs + at * 60_000,
+    }));
+    await log.topic("orders").produceAll(records);
+    await commitOffsets(server.kafka, MARKUP, { topic: "orders", committed: [4] });
+    await commitOffsets(server.kafka, ODD_NAME, { topic: "orders", committed: [1] });
+    const kafka = new Kafka({
+      brokers: [server.kafka],
+      clientId: MARKUP,
+      logLevel: logLevel.NOTHING,
+    });
+    const member = kafka.consumer({ groupId: MARKUP, maxWaitTimeInMs: 50 });
+    t.after(() => member.disconnect());
+    await member.subscribe({ topic: "orders" });
+    await member.run({ eachMessage: () => Promise.resolve() });
+
+    await using visitor = await visit(`${server.httpUrl}/console/groups`);
+    const { page } = visitor;
+    const dialog = page.getByRole("dialog");
+    const untilCommitted = (offset: number): Promise<void> =>
+      page.getByRole("row", { name: `orders 0 ${offset} 4 ${4 - offset}` }).waitFor();
+    await page.getByRole("link", { name: "a/b?c=1&d" }).click();
+    await untilCommitted(1);
+    await page.goBack();
+    await page.getByRole("row", { name: `${MARKUP} Kafka Active 1 0` }).waitFor();
+    await expectAccessible(page);
+    await page.getByRole("link", { name: MARKUP }).click();
+    await page.getByRole("heading", { name: MARKUP }).waitFor();
+    await page.getByRole("table", { name: "Members" }).getByText(MARKUP, { exact: true }).waitFor();
+    await expectAccessible(page);
+
+    await page.getByRole("button", { name: "Reset offsets" }).click();
+    await dialog.getByRole("radio", { name: "Offset" }).check();
+    await dialog.getByLabel("Next offset").fill("1");
+    await page.keyboard.press("Enter");
+    await dialog.getByRole("alert").waitFor();
+    await expectAccessible(page);
+    await member.disconnect();
+    await dialog.getByRole("button", { name: "Reset" }).click();
+    await untilCommitted(1);
+
+    await page.getByRole("button", { name: "Reset offsets" }).click();
+    await dialog.getByRole("radio", { name: "Time" }).check();
+    await dialog
+      .getByLabel("Date and time")
+      .fill(new Date(hourAgoMs + 90_000).toISOString().slice(0, 19));
+    await dialog.getByRole("button", { name: "Reset" }).click();
+    await untilCommitted(2);
+
+    await page.getByRole("button", { name: "Delete group" }).click();
+    await dialog.getByLabel("to confirm").fill(MARKUP);
+    await page.keyboard.press("Enter");
+    await page.getByText(`The group ${MARKUP} was deleted.`).waitFor();
+    await assert.rejects(log.describeGroup(MARKUP), { code: "UNKNOWN_GROUP" });
+  });
+}

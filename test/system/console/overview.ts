@@ -1,0 +1,91 @@
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { test } from "node:test";
+import { promisify } from "node:util";
+import type { Page } from "playwright-core";
+import { startTestServer } from "../../../src/testing/index.ts";
+import { makeFolder } from "../../support/program.ts";
+import { ClusterProcesses } from "../support/cluster.ts";
+import { expectAccessible, untilFigure, visit } from "./rig.ts";
+
+const OUTAGE = "The server does not answer.";
+
+function nextStatus(page: Page): Promise<unknown> {
+  return page.waitForResponse((response) => response.url().endsWith("/v1/status"));
+}
+
+export function overviewTests(): void {
+  test("the overview shows a new leader, an absent server, and an outage of its own server", async (t) => {
+    await using cluster = await ClusterProcesses.start({
+      folder: makeFolder(t),
+      flags: ["--console"],
+    });
+    const first = await cluster.leader();
+    const own = (first + 1) % 3;
+    await using visitor = await visit(`http://${cluster.addresses[own] ?? ""}/`);
+    const { page } = visitor;
+    await untilFigure(page, "Leader", `server-${first}`);
+
+    await cluster.end(first, "SIGKILL");
+    await untilFigure(page, "Leader", new RegExp(`^server-[^${first}]$`));
+    await page
+      .getByRole("row", { name: `server-${first}` })
+      .getByText("Silent")
+      .waitFor();
+    await page.getByText(`server-${first} has not answered the leader`).first().waitFor();
+    await expectAccessible(page);
+
+    await page.evaluate("window.isSameDocument = true");
+    await cluster.end(own, "SIGKILL");
+    await page.getByRole("alert").getByText(OUTAGE).waitFor();
+    await expectAccessible(page);
+    await cluster.run(own);
+    await page.getByText(OUTAGE).waitFor({ state: "hidden" });
+    await using client = cluster.only(await cluster.leader());
+    await client.createTopic("later", { partitions: 7 });
+    await untilFigure(page, "Partitions", "8");
+    assert.equal(await page.evaluate("window.isSameDocument"), true);
+  });
+
+  test("the example of an unused server works, and the charts describe what follows", async () => {
+    await using server = await startTestServer();
+    await using visitor = await visit(`${server.httpUrl}/console/`, {
+      permissions: ["clipboard-read", "clipboard-write"],
+    });
+    const { page } = visitor;
+    await page.getByRole("button", { name: "Copy" }).click();
+    await page.getByText("Copied").waitFor();
+    await expectAccessible(page);
+    const command = await page.evaluate<string>("navigator.clipboard.readText()");
+    await promisify(execFile)("/bin/sh", ["-c", command]);
+    assert.equal((await server.client().topic("orders").read(0)).text(), "a book");
+    await page.getByRole("img", { name: /^Appends in the last .* highest (?!0\.$)/ }).waitFor();
+    await page.getByRole("img", { name: /^Append latency in the last .*p99: .* m?s/ }).waitFor();
+    await page.getByText("Append a record").waitFor({ state: "hidden" });
+  });
+
+  test("eight tabs keep working, and a hidden one sends nothing", async () => {
+    await using server = await startTestServer({ topics: ["orders"] });
+    const urlOf = (path: string): string => `${server.httpUrl}/console/${path}`;
+    await using visitor = await visit(urlOf(""));
+    const { page: hidden, context } = visitor;
+    const setHidden = (value: boolean): Promise<unknown> =>
+      hidden.evaluate(`Object.defineProperty(document, "hidden", { value: ${value}, configurable: true });
+        document.dispatchEvent(new Event("visibilitychange"))`);
+    const tabs = await Promise.all(Array.from({ length: 7 }, () => context.newPage()));
+    await Promise.all(tabs.map((tab) => tab.goto(urlOf("topic?topic=orders"))));
+    await Promise.all(tabs.map((tab) => untilFigure(tab, "Records", "0")));
+    await untilFigure(hidden, "Topics", "2");
+    await setHidden(true);
+    const requests: string[] = [];
+    hidden.on("request", (request) => requests.push(request.url()));
+
+    await server.client().topic("orders").produce({ value: "seen by all" });
+    await server.client().createTopic("later");
+    await Promise.all(tabs.map((tab) => untilFigure(tab, "Records", "1")));
+    for (const tab of tabs.slice(0, 2)) await nextStatus(tab);
+    assert.deepEqual(requests, []);
+    await setHidden(false);
+    await untilFigure(hidden, "Topics", "3");
+  });
+}

@@ -1,0 +1,105 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { startTestServer } from "../../../src/testing/index.ts";
+import { commitOffsets } from "../../support/consumer-groups.ts";
+import { expectAccessible, MARKUP, untilFigure, visit } from "./rig.ts";
+
+export function topicTests(): void {
+  test("a person creates, changes and deletes a topic", async () => {
+    await using server = await startTestServer();
+    const client = server.client();
+    await using visitor = await visit(`${server.httpUrl}/console/topics`);
+    const { page } = visitor;
+    const dialog = page.getByRole("dialog");
+    await page.getByText("Create your first topic").waitFor();
+    await expectAccessible(page);
+
+    await page.getByRole("button", { name: "Create topic" }).press("Enter");
+    await dialog.waitFor();
+    for (const text of ["orders", "3", "7"]) {
+      await page.keyboard.type(text);
+      await page.keyboard.press("Tab");
+    }
+    await dialog.getByText("More settings").click();
+    await dialog.getByLabel("Settings with").fill("cleanup.policy=never");
+    await dialog.getByLabel("Name", { exact: true }).press("Enter");
+    await dialog.getByRole("alert").getByText("cleanup.policy").waitFor();
+    await expectAccessible(page);
+    await dialog.getByLabel("Settings with").fill(`note=${MARKUP}`);
+    await dialog.getByRole("button", { name: "Create topic" }).click();
+    await untilFigure(page, "Retention", "7 days");
+    assert.equal(await page.title(), "orders · proglog");
+
+    await page.getByRole("link", { name: "Settings" }).click();
+    await page.getByRole("cell", { name: MARKUP }).waitFor();
+    await expectAccessible(page);
+    await page.getByRole("button", { name: "Change" }).click();
+    await dialog.getByLabel("Partitions").fill("4");
+    await dialog.getByLabel("Keep records for").fill("");
+    await dialog.getByLabel("Keep in each partition").fill("2");
+    await dialog.getByRole("button", { name: "Save" }).click();
+    await untilFigure(page, "Retention", "2 GiB");
+    const { settings, partitions } = await client.describeTopic("orders");
+    assert.deepEqual(
+      [partitions.length, settings],
+      [4, { note: MARKUP, "retention.bytes": String(2 ** 31) }],
+    );
+
+    await client.topic("orders", { partition: 3 }).produce({ value: "one" });
+    await page.getByRole("link", { name: "Partitions" }).click();
+    await page.getByRole("row", { name: /^3 0 1 1 / }).waitFor();
+    await expectAccessible(page);
+
+    await page.goBack();
+    await page.getByRole("button", { name: "Delete topic" }).click();
+    await dialog.getByLabel("to confirm").fill("order");
+    assert.ok(await dialog.getByRole("button", { name: "Delete topic" }).isDisabled());
+    await expectAccessible(page);
+    await dialog.getByLabel("to confirm").fill("orders");
+    await page.keyboard.press("Enter");
+    await page.getByText("Create your first topic").waitFor();
+    await assert.rejects(client.describeTopic("orders"), { code: "UNKNOWN_LOG" });
+    await page.goBack();
+    await page.getByText("Topic not found").waitFor();
+  });
+
+  test("the list of topics has pages, a filter, rates, and the groups with their lag", async () => {
+    const names = Array.from({ length: 60 }, (_, at) => `t${String(at).padStart(2, "0")}`);
+    await using server = await startTestServer({ topics: names });
+    const topic = server.client().topic("t57");
+    for (const value of "abcde") await topic.produce({ value });
+    await commitOffsets(server.kafka, MARKUP, { topic: "t57", committed: [2] });
+    await using visitor = await visit(`${server.httpUrl}/console/topics`);
+    const { page } = visitor;
+    const link = (name: string) => page.getByRole("link", { name, exact: true });
+    await page.getByRole("button", { name: "Next page" }).click();
+    await link(`${MARKUP} 3`).waitFor();
+    await topic.produce({ value: "f" });
+    await page.getByRole("row", { name: /^t57 1 6 .*\d ?\/s/ }).waitFor();
+    await expectAccessible(page);
+    await page.getByRole("button", { name: "Previous page" }).click();
+    await link("t00").waitFor();
+
+    await page.keyboard.press("/");
+    await page.keyboard.type("t5");
+    await link("t00").waitFor({ state: "hidden" });
+    await link("t57").click();
+    await page.getByRole("main").getByRole("link", { name: "Groups" }).click();
+    await page.getByRole("row", { name: `${MARKUP} Kafka 4` }).waitFor();
+    await expectAccessible(page);
+    await page.goBack();
+    await page.goBack();
+    assert.equal(await page.getByRole("searchbox").inputValue(), "t5");
+  });
+
+  test("the topic default gets a retention, and cannot be deleted", async () => {
+    await using server = await startTestServer();
+    await using visitor = await visit(`${server.httpUrl}/console/topic/settings?topic=default`);
+    const { page } = visitor;
+    await page.getByRole("button", { name: "Change" }).click();
+    await page.getByLabel("Keep records for").fill("30");
+    await page.keyboard.press("Enter");
+    await untilFigure(page, "Retention", "30 days");
+    assert.equal(await page.getByRole("button", { name: "Delete topic" }).count(), 0);
+  });
+}
