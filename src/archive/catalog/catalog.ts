@@ -146,8 +146,8 @@ export class Catalog {
   }
 
   /**
-   * For a sweep: the present `head`, and a test for packs and pages of this epoch or older that no
-   * `head` will ever list again. Both stay right while this writer or a later one continues.
+   * For a sweep: the present `head`, and a test for packs and pages that no `head` will ever
+   * list again. The test is right for all objects that exist while the epoch is this one.
    */
   snapshot(): Promise<{ head: Head; isUnused: (key: string, name: RowName) => boolean }> {
     return this.#turn.run(async () => {
@@ -156,9 +156,9 @@ export class Catalog {
       const { head, packs } = this.#state;
       const used = new Set([...packs.map(keyOf), ...head.pages.map(pageKey), ...this.#uploads]);
       const lastSerial = this.#serial;
-      const isPast = ({ epoch, serial }: RowName): boolean =>
-        epoch < head.epoch || (epoch === head.epoch && serial <= lastSerial);
-      return { head, isUnused: (key, name) => isPast(name) && !used.has(key) };
+      const isLater = ({ epoch, serial }: RowName): boolean =>
+        epoch === head.epoch && serial > lastSerial;
+      return { head, isUnused: (key, name) => !isLater(name) && !used.has(key) };
     });
   }
 

@@ -31,7 +31,7 @@ export async function rebuildHead(options: CommandOptions): Promise<boolean> {
   const { store, random, signal, retry } = ports;
   if ((await retry(() => readHead(store, { signal }))) !== undefined) return false;
   const listed = await retry(() => listTail(store, { signal }));
-  const rows = await inParallel(await retry(() => listPacks(ports)), (object) =>
+  const rows = await inParallel(await retry(() => listPacks(ports)), ports, (object) =>
     retry(() => readRow(store, object, { signal })),
   );
   if (rows.length === 0 && listed.length === 0) throw noArchive(store);

@@ -1,7 +1,7 @@
 /**
- * Deletes the objects that `head` does not need. A sweep needs no clock, and is safe even for a
- * deposed writer: it leaves the objects of later epochs, and a later `head` lists no other object that
- * this writer's last one did not list. Keys that proglog does not write stay.
+ * Deletes the objects that `head` does not need. A sweep needs no clock, and its deletions may arrive
+ * at any later time: names are never used again, and a later `head` lists no object of this epoch or an
+ * older one that this writer's last `head` did not list. Keys that proglog does not write stay.
  */
 import { PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
 import type { ListedObject } from "../stores/object-store.ts";
@@ -30,14 +30,14 @@ async function sweep(catalog: Catalog, prefixes: readonly string[]): Promise<num
   const { head, isUnused } = await catalog.snapshot();
   const isGarbage = (object: ListedObject): boolean => {
     const tail = asTail(object);
-    if (tail !== undefined) return tail.epoch <= head.epoch && !isCounted(head, tail);
+    if (tail !== undefined) return !isCounted(head, tail);
     const name = nameInKey(object.key);
     return name !== undefined && isUnused(object.key, name);
   };
   let deleted = 0;
   const remove = async (keys: readonly string[]): Promise<void> => {
     if (keys.length === 0) return;
-    // After an operator has emptied the place, the epochs of a new archive begin at 1 again.
+    // After the listing, so that no key is that of a later writer or of a new archive in this place.
     await catalog.confirm();
     await store.delete(keys, { signal });
     deleted += keys.length;

@@ -1,4 +1,5 @@
 /** Reads an archive while its writer may be changing it. */
+import { setMaxListeners } from "node:events";
 import { printable, ProglogError } from "../../base/index.ts";
 import type { KnownErasure } from "../../log/index.ts";
 import { isSameCursor } from "../packs/row.ts";
@@ -60,6 +61,7 @@ export function readArchive(
     if (chain.missingIndex !== undefined) throw tailMissing(store, chain.missingIndex);
     await inParallel(
       chain.objects.filter(({ key }) => !known.has(key)),
+      options,
       read,
     );
     const objects = chain.objects.flatMap(({ key }) => known.get(key) ?? []);
@@ -106,7 +108,7 @@ export async function withListing<T>(
       }
       const { head } = stored;
       options.admit?.(head);
-      const pages = await inParallel(head.pages, async (link) => {
+      const pages = await inParallel(head.pages, options, async (link) => {
         const page = known.get(pageKey(link)) ?? (await readPage(store, link, options));
         known.set(pageKey(link), page);
         return page;
@@ -144,8 +146,11 @@ async function requireEmpty(store: ListableStore, { signal }: CallOptions): Prom
 /** Like `Promise.all` over the items, `catalogReadsMax` at a time. No call outlasts the result. */
 export async function inParallel<T, R>(
   items: readonly T[],
+  { signal }: CallOptions,
   call: (item: T) => Promise<R>,
 ): Promise<R[]> {
+  // Each request listens to the signal, and Node warns of more than ten listeners.
+  if (signal !== undefined) setMaxListeners(0, signal);
   const results: R[] = [];
   let next = 0;
   const work = async (): Promise<void> => {

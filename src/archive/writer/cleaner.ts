@@ -44,10 +44,10 @@ export class Cleaner {
   async erase(): Promise<number> {
     const { catalog } = this.#options;
     const { store, signal, retry } = catalog.ports;
+    if (catalog.head.erasures.length === 0) return 0;
     await catalog.settle();
     const { packs } = catalog;
     const pending = catalog.head.erasures;
-    if (pending.length === 0) return 0;
     const rows = await retry(() => packsWithErased(store, packs, pending, { signal }));
     await this.#rewriteAll(rows, undefined);
     const done = new Set(pending);
@@ -62,7 +62,8 @@ export class Cleaner {
    * where they are half of a pack. Returns the number of packs that are gone.
    */
   async expire(): Promise<number> {
-    const { catalog } = this.#options;
+    const { catalog, retentionMs } = this.#options;
+    if (retentionMs === 0) return 0;
     await catalog.settle();
     const oldest = this.#oldestNeeded(catalog.packs);
     if (oldest === undefined) return 0;
@@ -80,7 +81,7 @@ export class Cleaner {
   #oldestNeeded(packs: readonly Row[]): Row | undefined {
     const { catalog, clock, retentionMs } = this.#options;
     const last = packs.at(-1);
-    if (retentionMs === 0 || last === undefined) return undefined;
+    if (last === undefined) return undefined;
     const ends = packs.map((row) => {
       const known = this.#ends.get(row) ?? { end: row.after };
       this.#ends.set(row, known);

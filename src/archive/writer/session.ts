@@ -105,7 +105,7 @@ export class Session {
       if (isDeposed(error)) stop.abort(error);
       else this.#options.onOutcome(name, error);
       // Damage stays for long, and each attempt would download the pack again.
-      const isLasting = name === "maintenance" && error?.retryable === false;
+      const isLasting = name === "maintenance" && error !== undefined && !isPassing(error);
       return isLasting ? limits.maintenanceIntervalMs : undefined;
     };
     return new Task({ clock, random, signal: stop.signal, step, onOutcome });
@@ -228,7 +228,7 @@ export class Session {
     // One step that keeps failing must not keep the others from their work.
     const failures: unknown[] = [];
     const note = (error: unknown): number => {
-      if (!(error instanceof ProglogError) || error.retryable || isDeposed(error)) throw error;
+      if (!(error instanceof ProglogError) || isPassing(error) || isDeposed(error)) throw error;
       failures.push(error);
       return 0;
     };
@@ -260,6 +260,10 @@ export class Session {
     observer.count("archive_uploads_total", 1, byObject(row.kind));
     observer.count("archive_uploaded_bytes_total", objectBytes(row), byObject(row.kind));
   }
+}
+
+function isPassing({ code }: ProglogError): boolean {
+  return code === "UNAVAILABLE";
 }
 
 const GAP_REASON =
