@@ -8,6 +8,7 @@ import type { Membership } from "../membership/index.ts";
 import type { Replica, ReplicaTiming } from "../replica/index.ts";
 import { Tails } from "../service/index.ts";
 import { Archiving, storeOf } from "./archive/archiving.ts";
+import { backupsOf } from "./archive/backups.ts";
 import { nameRestored, restoreForStart } from "./archive/restore.ts";
 import type { StartOptions } from "./archive/restore.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
@@ -248,6 +249,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const listeners = new Listeners(config, {
     status: () => report.status(),
     tails,
+    backups: backupsOf(data, replica),
     name,
     control: cluster.control,
     security,

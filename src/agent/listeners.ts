@@ -10,7 +10,7 @@ import { CONSOLE_PATH, createHttpGateway } from "../http/index.ts";
 import type { HttpGateway, HttpGatewayOptions } from "../http/index.ts";
 import { kafkaProtocol, KafkaServer } from "../kafka/index.ts";
 import type { HostPort } from "../kafka/index.ts";
-import type { ClusterControl, ExternalPort, Tails } from "../service/index.ts";
+import type { BackupControl, ClusterControl, ExternalPort, Tails } from "../service/index.ts";
 import { http1Protocol, http2Protocol, Mux } from "../transport/index.ts";
 import type { Protocol } from "../transport/index.ts";
 import { explainTakenAddress } from "./config/settings.ts";
@@ -39,6 +39,7 @@ interface ListenersOptions extends Pick<
   readonly calls: CallObserver | undefined;
   /** Answers the commands of operators. */
   readonly control: ClusterControl;
+  readonly backups?: BackupControl | undefined;
   readonly security: Security;
   /** The `host:port` of the named server for clients outside the network. */
   readonly externalOf: ExternalPort["addressOf"];
@@ -113,6 +114,7 @@ export class Listeners {
       calls,
       gate,
       control,
+      backups: options.backups,
       work,
       external,
       http,

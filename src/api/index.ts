@@ -21,6 +21,7 @@
  * Not in this folder: the implementation of the methods (`grpc`, `http`), and the calls (`client`).
  */
 export { decodeBase64, encodeBase64 } from "./base64.ts";
+export * from "./backup-codec.ts";
 export * from "./batch-codec.ts";
 export { recordToJsonPieces } from "./record-json-pieces.ts";
 export * from "./log-info-codec.ts";

@@ -81,9 +81,14 @@ export const CLUSTER_METHODS: Readonly<Record<ControlMethodName, LogMethod>> = O
   mapControlMethods((name) => method(name, false, false, CLUSTER_SERVICE)),
 ) satisfies ProtoMethods;
 
-/** The methods of both services, whose names are distinct. */
-export const METHODS: Readonly<Record<LogMethodName | ControlMethodName, LogMethod>> =
-  Object.freeze({ ...LOG_METHODS, ...CLUSTER_METHODS });
+/** The method of `cluster.v1.Backups`. */
+export const BACKUP_METHODS: Readonly<Record<"Backup", LogMethod>> = Object.freeze({
+  Backup: method("Backup", true, true, "cluster.v1.Backups"),
+});
+
+/** The methods of all services, whose names are distinct. */
+export const METHODS: Readonly<Record<LogMethodName | ControlMethodName | "Backup", LogMethod>> =
+  Object.freeze({ ...LOG_METHODS, ...CLUSTER_METHODS, ...BACKUP_METHODS });
 
 /** The serialized descriptors of `log.proto` and `cluster.proto`, for gRPC's reflection. */
 export function fileDescriptors(): Buffer[] {

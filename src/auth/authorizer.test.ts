@@ -57,6 +57,35 @@ describe("authorizer", () => {
     assert.equal(root.refusal(USE, "default"), undefined);
   });
 
+  test("backup is granted only by a line that names it", async () => {
+    const action = (condition: string, model = DEFAULT_MODEL): string =>
+      model.replace("r.act == p.act", condition);
+    const keys = action("keyMatch(r.act, p.act)");
+    const patterns = action("regexMatch(r.act, p.act)");
+    const superuser = action('r.act == p.act || r.sub == "ann"');
+    const denying = action("keyMatch(r.act, p.act)", DENY_MODEL);
+    const unlessDenied = denying.replace("some(where (p.eft == allow)) && ", "");
+    const cases: [model: string, lines: string, isAllowed: boolean][] = [
+      [DEFAULT_MODEL, "p, ann, *, backup", true],
+      [DEFAULT_MODEL, "p, ann, *, administer\np, ann, *, consume\np, bob, *, backup", false],
+      [DEFAULT_MODEL, "p, ann, orders, backup", false],
+      [keys, "p, ann, *, *\np, ann, *, back*\np, bob, *, backup", false],
+      [keys, "p, ann, *, *\np, ann, *, backup", true],
+      [patterns, "p, ann, *, .*\np, ann, *, up\np, ann, *, backup|.*", false],
+      [patterns, "p, ann, *, ^(consume|backup)$", true],
+      [action('(r.act == p.act || p.act == "*")'), "p, ann, *, *", false],
+      [superuser, "p, bob, *, backup", false],
+      [denying, "p, *, *, backup, allow", true],
+      [denying, "p, *, *, backup, allow\np, ann, *, *, deny", false],
+      [unlessDenied, "p, bob, *, backup, deny", false],
+      [unlessDenied, "p, ann, *, backup, allow", true],
+    ];
+    for (const [model, lines, isAllowed] of cases) {
+      const ann = new AuthorizedCaller(client("ann"), "peer:1", await changing(lines, model));
+      assert.equal(ann.refusal(["backup"], "default") === undefined, isAllowed, lines);
+    }
+  });
+
   test("a client without a certificate shares its subject with no certificate", () => {
     const without = new Authorizer({ rules: () => assert.fail() }).callerOf(new PassThrough());
     const named = new AuthorizedCaller(client("anonymous"), "peer:1", undefined);
@@ -146,6 +175,7 @@ describe("authorizer", () => {
       allows,
       allowsSomewhere: allows,
       allowsByName: allows,
+      namesAction: allows,
       deniesObject: allows,
       decided: [],
       unmatchedLines: () => Promise.resolve([]),

@@ -152,8 +152,13 @@ export class AuthorizedCaller {
   }
 }
 
+/** `backup` reads every topic, so no line that is older than this action may grant it. */
 function isAllowed(policy: Policy, subject: string, log: string, action: Action): boolean {
-  return namesOf(log, policy).some((name) => policy.allows(subject, name, action));
+  return namesOf(log, policy).some(
+    (name) =>
+      policy.allows(subject, name, action) &&
+      (action !== "backup" || policy.namesAction(subject, name, action)),
+  );
 }
 
 /** Identifies the client of each connection and decides about its permissions. */

@@ -2,6 +2,7 @@ import { CONTROL_METHODS } from "../api/index.ts";
 import type { ControlMethodName, ControlRequest, ControlResponse } from "../api/index.ts";
 import { ProglogError, reading, unknownOptions, withFields } from "../base/index.ts";
 import { ownTopic } from "./arguments.ts";
+import { BackupReader } from "./backup-reader.ts";
 import { Connection } from "./connection/connection.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import * as limits from "./limits.ts";
@@ -55,6 +56,11 @@ export class ClusterClient implements AsyncDisposable {
     return reading(() =>
       this.#connection.unary(name, bytes, decodeResponse, { signal, timeoutMs }),
     );
+  }
+
+  /** The source of `proglog backup`. It needs the permission `backup`, and ends with this client. */
+  backupReader(): BackupReader {
+    return new BackupReader(this.#connection, Math.min(this.#timeoutMs, limits.timerMsMax));
   }
 
   close(): void {

@@ -1,7 +1,7 @@
 /**
  * # grpc: the gRPC services
  *
- * `log.v1.Log` for clients, `cluster.v1.Cluster` for operators, and `grpc.health.v1`, on grpc-js. The
+ * `log.v1.Log` for clients, `cluster.v1` for operators and backups, and `grpc.health.v1`, on grpc-js. The
  * handlers get and return bytes, so that records are not copied into objects. The health port, which
  * also answers HTTP, is here too.
  *

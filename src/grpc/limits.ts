@@ -44,3 +44,6 @@ export const healthStreamsMax = 16;
 export const healthBytesMax: number = 16 * MiB;
 /** A health check request, which contains only a name. */
 export const healthMessageBytesMax = 4_096;
+/** Backups that one server answers at a time, and those of one subject. Each reads the disk at full speed. */
+export const backupsMax = 4;
+export const backupsPerSubjectMax = 2;

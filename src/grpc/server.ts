@@ -1,12 +1,13 @@
 import type { Http2Server } from "node:http2";
 import type { Duplex } from "node:stream";
 import { Server } from "@grpc/grpc-js";
-import { CLUSTER_METHODS, LOG_METHODS } from "../api/index.ts";
+import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "../api/index.ts";
 import { ProglogError, silentObserver } from "../base/index.ts";
 import type { CallObserver, Observer } from "../base/index.ts";
 import type { StreamReceiver } from "../http/index.ts";
 import { serversFrom, WorkCalls } from "../service/index.ts";
 import type {
+  BackupControl,
   ClusterControl,
   Gate,
   Meter,
@@ -15,6 +16,7 @@ import type {
   WorkControl,
 } from "../service/index.ts";
 import { authorizing } from "./authorization.ts";
+import { BackupService } from "./backup-service.ts";
 import { ClusterService } from "./cluster-service.ts";
 import { coalescing } from "./coalescing-call.ts";
 import { GrpcConnections } from "./connections.ts";
@@ -36,6 +38,8 @@ export interface GrpcServerOptions {
   readonly name?: string | undefined;
   /** The operator's operations. Default: the service `cluster.v1.Cluster` is not offered. */
   readonly control?: ClusterControl | undefined;
+  /** The entries for backups. Default: the service `cluster.v1.Backups` is not offered. */
+  readonly backups?: BackupControl | undefined;
   /** Answers the calls of workers. Default: they get `UNKNOWN_METHOD`. */
   readonly work?: WorkControl | undefined;
   /** Checks permissions. Default: every caller may call everything. */
@@ -58,6 +62,7 @@ export class GrpcServer implements AsyncDisposable {
   readonly #tails: Tails;
   readonly #service: LogService;
   readonly #cluster: ClusterService | undefined;
+  readonly #backups: BackupService | undefined;
   readonly #health = new Health(true);
   readonly #connections: GrpcConnections;
   #closing: Promise<void> | undefined;
@@ -94,6 +99,10 @@ export class GrpcServer implements AsyncDisposable {
       const events = observer ?? silentObserver;
       this.#cluster = new ClusterService(options.control, options.tails.topics, events);
       services.addService(CLUSTER_METHODS, { ...this.#cluster.handlers() });
+    }
+    if (options.backups !== undefined) {
+      this.#backups = new BackupService(options.backups, observer ?? silentObserver);
+      services.addService(BACKUP_METHODS, this.#backups.handlers());
     }
     this.#health.addToServer(services);
     addReflection(services);
@@ -169,6 +178,7 @@ export class GrpcServer implements AsyncDisposable {
     this.#health.close();
     this.#service.stop(shutdownError);
     this.#cluster?.stop(shutdownError);
+    this.#backups?.stop(shutdownError);
     this.#tails.close(shutdownError);
     await new Promise<void>((resolve) => {
       const timer = setTimeout(() => {

@@ -27,6 +27,7 @@ export {
   permissionOfRoute,
 } from "./access/permissions.ts";
 export { appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
+export type { BackupControl } from "./backup-control.ts";
 export type { ClusterControl } from "./cluster-control.ts";
 export {
   awaitFreshness,

@@ -110,6 +110,7 @@ export const DEFINITIONS: readonly Definition[] = [
   counter("archive_uploads_total", "Objects that were uploaded to the archive.", ["object"]),
   counter("archive_uploaded_bytes_total", "Bytes of these objects.", ["object"]),
   counter("archive_failures_total", "Failed attempts to read or write the archive.", ["task"]),
+  counter("backup_sent_bytes_total", "Bytes that this server has sent to backups."),
   counter("archive_gaps_total", "Ranges of entries that were deleted before they were archived."),
   gauge("topics", "Topics besides `default`."),
   gauge("topic_partitions", "Partitions of all these topics."),

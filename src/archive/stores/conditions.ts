@@ -23,6 +23,8 @@ export async function checkConditions(
       `${store.location} ${what}, so two writers could destroy the archive. ` +
         "Use a store with conditional writes, or a newer version of this one",
     );
+  // Some servers create a missing bucket at the first write, so a misspelt name would succeed.
+  await store.list(key, { signal })[Symbol.asyncIterator]().next();
   try {
     const first = await swap(1, undefined);
     if (first === undefined) throw unsafe("rejects If-None-Match for a new object");

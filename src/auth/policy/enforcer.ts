@@ -136,6 +136,25 @@ export class PolicyEnforcer {
   }
 
   /**
+   * Whether an allowing line matches the request because it names the action: it matches no other
+   * action in its place, and a pattern in it has the action as a word. Throws like `decide`.
+   */
+  namesAction(request: Request): boolean {
+    const [subject, object, action] = request;
+    const effect = this.#model.fields.indexOf("p_eft");
+    const rule: MatchRule = (match, name, pattern) =>
+      (name !== action || pattern.split(/[()|^$]/).includes(action)) && match(name, pattern);
+    return this.#index.candidates(request).some((line) => {
+      if (line[effect] === "deny") return false;
+      // If lines can deny, Casbin may report only the match of a line that does.
+      const tried = this.#model.isAllowOnly || effect === -1 ? line : line.with(effect, "deny");
+      const matches = (name: string): boolean =>
+        this.#enforce([subject, object, name as Action], [tried], rule)[1].length > 0;
+      return matches(action) && !matches("unnamed-action");
+    });
+  }
+
+  /**
    * Whether a line denies the request because of its object. A line that also matches `default`, such as
    * a last line that denies everything, does not count. Throws like `decide`.
    */

@@ -30,9 +30,10 @@ export interface Policy {
   readonly namesMonitor: boolean;
   /** What Casbin decides. Throws `CONFIGURATION` if it cannot evaluate a line for this request. */
   allows(subject: string, object: string, action: Action): boolean;
-  /** See `PolicyEnforcer` for these three. They throw like `allows`. */
+  /** See `PolicyEnforcer` for these four. They throw like `allows`. */
   allowsSomewhere(subject: string, action: Action): boolean;
   allowsByName(subject: string, object: string, action: Action): boolean;
+  namesAction(subject: string, object: string, action: Action): boolean;
   deniesObject(subject: string, object: string, action: Action): boolean;
   /** Requests that were decided recently. */
   readonly decided: Iterable<Request>;
@@ -51,6 +52,7 @@ const DENY_ALL: Policy = {
   allows: () => false,
   allowsSomewhere: () => false,
   allowsByName: () => false,
+  namesAction: () => false,
   deniesObject: () => false,
   decided: [],
   unmatchedLines: () => Promise.resolve([]),
@@ -190,6 +192,11 @@ class CasbinPolicy implements Policy {
     const ask = (): boolean =>
       namesOf(object, this).some((name) => this.#enforcer.allowsByName([subject, name, action]));
     return this.#answer(`named ${action} ${subject}\n${object}`, ask);
+  }
+
+  namesAction(subject: string, object: string, action: Action): boolean {
+    const ask = (): boolean => this.#enforcer.namesAction([subject, object, action]);
+    return this.#answer(`action ${action} ${subject}\n${object}`, ask);
   }
 
   deniesObject(subject: string, object: string, action: Action): boolean {

@@ -2,10 +2,10 @@
  * The permission that each operation requires, and the operation of each method, route and request. All
  * ports use these tables, and `Gate` applies them. No other code decides this.
  */
-import { CLUSTER_METHODS, LOG_METHODS } from "../../api/index.ts";
+import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "../../api/index.ts";
 import type { ControlMethodName, LogMethodName } from "../../api/index.ts";
 
-export type Action = "produce" | "consume" | "monitor" | "administer";
+export type Action = "produce" | "consume" | "monitor" | "administer" | "backup";
 
 /** The rule of an operation. One action of a list is enough. */
 export interface Permission {
@@ -39,7 +39,8 @@ export type Operation =
   | "describeGroup"
   | "changeGroup"
   | "monitor"
-  | "administerCluster";
+  | "administerCluster"
+  | "backup";
 
 const PRODUCE: readonly Action[] = ["produce"];
 const CONSUME: readonly Action[] = ["consume"];
@@ -60,6 +61,7 @@ export const OPERATIONS: Readonly<Record<Operation, Permission>> = {
   changeGroup: { scope: "group", actions: CONSUME, operators: ADMINISTER },
   monitor: { scope: "cluster", actions: MONITOR, operators: [] },
   administerCluster: { scope: "cluster", actions: ADMINISTER, operators: [] },
+  backup: { scope: "cluster", actions: ["backup"], operators: [] },
 };
 
 /** The types require an entry for each method. */
@@ -218,6 +220,7 @@ const METHODS: ReadonlyMap<string, Operation> = new Map([
   ...Object.entries(CLUSTER).map(
     ([name, operation]) => [CLUSTER_METHODS[name as ControlMethodName].path, operation] as const,
   ),
+  [BACKUP_METHODS.Backup.path, "backup"],
 ]);
 
 export function permissionOfKafka(api: KafkaApiName): Permission {

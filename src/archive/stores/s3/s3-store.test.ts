@@ -302,12 +302,12 @@ describe("the S3 client", () => {
   test("a store that ignores a condition is rejected, and the probe is deleted", async (t) => {
     const { s3, store } = await setUp(t);
     const [failed, deleted] = [refuse(412, "PreconditionFailed"), reply(200, "<DeleteResult/>")];
-    s3.replyWith(STORED, STORED, deleted);
+    s3.replyWith(page([], LAST), STORED, STORED, deleted);
     await assert.rejects(checkConditions(store), {
       code: "CONFIGURATION",
       message: /ignores If-None-Match/,
     });
-    s3.replyWith(STORED, failed, STORED, STORED, deleted);
+    s3.replyWith(page([], LAST), STORED, failed, STORED, STORED, deleted);
     await assert.rejects(checkConditions(store), {
       code: "CONFIGURATION",
       message: /ignores If-Match/,
