@@ -1,5 +1,5 @@
 import { join } from "node:path";
-import { readSection, writeSection } from "../../test/support/marked-section.ts";
+import { readSection, writeSection } from "./marked-section.ts";
 import type { RowResult } from "../support/result.ts";
 import { environmentLine } from "./environment.ts";
 import type { Environment } from "./environment.ts";

@@ -9,6 +9,7 @@ export type { ListedObject, ObjectBody, ObjectStore, StoredObject } from "./stor
 export { checkConditions } from "./stores/conditions.ts";
 export { openStore, storeKind, type StoreOptions } from "./stores/open-store.ts";
 export { retrying, type RetryOptions } from "./stores/retry.ts";
+export { tarFileOutput, type TarOutput, TarWriter } from "./stores/tar-writer.ts";
 export type { Pack } from "./packs/pack.ts";
 export { type BackupSource, logSource, type PackSource, type SourceState } from "./packs/source.ts";
 export { receivePack } from "./packs/stream.ts";

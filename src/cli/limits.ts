@@ -17,3 +17,6 @@ export const mirrorStreamsMax = 16;
 export const mirrorTurnsMax = 16;
 /** How often `mirror` looks for added partitions, and for new records in those without a stream. */
 export const mirrorPollMs = 500;
+
+/** How long the first request to an S3 server is repeated. Its address may be wrong. */
+export const firstContactMs = 5_000;

@@ -54,6 +54,18 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
       "show and change the members, the leader and the retention of a cluster; delete and erase records",
     load: () => import("./commands/cluster.ts"),
   },
+  backup: {
+    description: "copy a whole cluster at one point in time to a directory, a tar file or S3",
+    load: () => import("./commands/backup.ts"),
+  },
+  restore: {
+    description: "create a data directory from a backup or an archive, at its end or at a time",
+    load: () => import("./commands/restore.ts"),
+  },
+  archive: {
+    description: "show or check a backup or a continuous archive",
+    load: () => import("./commands/archive.ts"),
+  },
   certs: {
     description: "create a certificate authority, and certificates for servers and clients",
     load: () => import("./commands/certs.ts"),

@@ -151,7 +151,10 @@ describe("the Backup call", () => {
     await assert.rejects(interrupted(revoke), { code: "PERMISSION_DENIED" });
     await assert.rejects(reader.barrier(), { code: "PERMISSION_DENIED" });
     who.isDenied = false;
-    await assert.rejects(interrupted(() => void server.grpc.drain()), /shutting down/);
+    await assert.rejects(
+      interrupted(() => void server.grpc.drain()),
+      /shutting down/,
+    );
   });
 
   test("a silent server and a signal end a request", async () => {
@@ -162,7 +165,10 @@ describe("the Backup call", () => {
     await using client = clientOf(server);
     await assert.rejects(client.backupReader().barrier(stop.signal), { code: "CANCELLED" });
     await using hasty = clientOf(server, 1);
-    await assert.rejects(hasty.backupReader().barrier(), { code: "UNAVAILABLE", message: /not answered/ });
+    await assert.rejects(hasty.backupReader().barrier(), {
+      code: "UNAVAILABLE",
+      message: /not answered/,
+    });
   });
 
   test("a server without the method is named as too old", async () => {

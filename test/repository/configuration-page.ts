@@ -188,9 +188,12 @@ async function commandTable(): Promise<string> {
     const words = command.registeredArguments.map((argument) => {
       return argument.required ? ` <${argument.name()}>` : ` [${argument.name()}]`;
     });
-    const own = command.options.filter(({ flags, long, description, hidden }) => {
+    const own = command.options.filter(({ flags, long, description, hidden, mandatory }) => {
       if (hidden) return false;
-      const isSetting = /^(?:agent|dev)$/.test(path) && settings.has(long ?? "");
+      const isSetting =
+        /^(?:agent|dev|backup|restore|archive .*)$/.test(path) &&
+        !mandatory &&
+        settings.has(long ?? "");
       return !isSetting && !inOtherTables.has(`${flags} ${description}`) && flags !== "--json";
     });
     for (const [at, option] of own.entries()) {

@@ -143,3 +143,13 @@ export function runCli(
   run.stdin.end(options.input);
   return run.ended;
 }
+
+/** Runs a command line that must end with 0, and returns its standard output. */
+export async function succeeds(
+  args: readonly string[],
+  env: Readonly<Record<string, string>> = {},
+): Promise<string> {
+  const { code, stdout, stderr } = await runCli(args, { env });
+  if (code !== 0) throw new Error(`proglog ${args.join(" ")} ended with ${code}: ${stderr}`);
+  return stdout;
+}

@@ -24,13 +24,7 @@ describe("a directory as a store", () => {
       await store.swap("head", Buffer.from("1"), undefined),
     );
     const names = fs.readdirSync(root, { recursive: true, encoding: "utf8" }).sort();
-    assert.deepEqual(names, [
-      ".partial",
-      "head.2",
-      "tail",
-      join("tail", "1"),
-      join("tail", "1", "a"),
-    ]);
+    assert.deepEqual(names, ["head.2", "tail", join("tail", "1"), join("tail", "1", "a")]);
     if (process.platform === "win32") return;
     for (const name of ["", ...names]) assert.equal(fs.statSync(join(root, name)).mode & 0o027, 0);
   });
@@ -42,7 +36,7 @@ describe("a directory as a store", () => {
     assert.equal(String(await read(store, "head")), "head.10");
     assert.deepEqual(await keysIn(store), ["head"]);
     await store.swap("head", Buffer.from("next"), (await store.get("head"))?.version);
-    assert.deepEqual(fs.readdirSync(root).sort(), [".partial", "head.11"]);
+    assert.deepEqual(fs.readdirSync(root).sort(), ["head.11"]);
   });
 
   test("a missing parent, such as a share that is not mounted, is not an empty archive", async (t) => {
@@ -67,13 +61,12 @@ describe("a directory as a store", () => {
     let aheadMs = 0;
     const clock = { ...systemClock, now: () => Date.now() + aheadMs };
     const store = openStore(root, { env, clock });
-    fs.mkdirSync(join(root, ".partial"));
-    fs.writeFileSync(join(root, ".partial", "left"), "erased since");
+    fs.writeFileSync(join(root, ".partial-left"), "erased since");
     await store.put("packs/a", text("a"));
-    assert.deepEqual(fs.readdirSync(join(root, ".partial")), ["left"]);
+    assert.deepEqual(fs.readdirSync(root).sort(), [".partial-left", "packs"]);
     aheadMs = 2 * partialFileAgeMsMax;
     await store.put("packs/b", text("b"));
-    assert.deepEqual(fs.readdirSync(join(root, ".partial")), []);
+    assert.deepEqual(fs.readdirSync(root), ["packs"]);
   });
 
   test("a full disk needs an operator, and an I/O error may pass", () => {

@@ -24,8 +24,8 @@ import type {
 } from "./object-store.ts";
 import { throwIfAborted } from "./retry.ts";
 
-/** The folder of files that are being written. */
-const PARTIAL = ".partial";
+/** The names of files that are being written begin with this. */
+const PARTIAL = ".partial-";
 const NUMBERED = /^(.+)\.([1-9]\d{0,14})$/;
 
 /** A file of an object at the top. A name without a number, as from a tar file, has the number 0. */
@@ -241,10 +241,9 @@ export class DirectoryStore implements ObjectStore {
     { signal }: CallOptions,
     publish: (partial: string) => Promise<T>,
   ): Promise<T> {
-    const folder = join(this.#root, PARTIAL);
-    await this.#makeFolder(folder);
-    await this.#deleteAbandoned(folder);
-    const partial = join(folder, randomUUID());
+    await this.#makeFolder(this.#root);
+    await this.#deleteAbandoned();
+    const partial = join(this.#root, PARTIAL + randomUUID());
     try {
       const file = await fs.open(partial, "wx", FILE_MODE);
       try {
@@ -260,14 +259,15 @@ export class DirectoryStore implements ObjectStore {
   }
 
   /** A killed process leaves its partial files, and they can hold records that were erased since. */
-  async #deleteAbandoned(folder: string): Promise<void> {
+  async #deleteAbandoned(): Promise<void> {
     const nowMs = this.#clock.now();
     if (Math.abs(nowMs - this.#tidiedAtMs) < partialFileAgeMsMax) return;
     this.#tidiedAtMs = nowMs;
-    for (const name of await fs.readdir(folder)) {
-      const stats = await fs.stat(join(folder, name)).catch(unlessMissing);
+    for (const name of await this.#namesAtTop()) {
+      if (!name.startsWith(PARTIAL)) continue;
+      const stats = await fs.stat(join(this.#root, name)).catch(unlessMissing);
       if (stats === undefined || nowMs - stats.mtimeMs < partialFileAgeMsMax) continue;
-      await fs.unlink(join(folder, name)).catch(unlessMissing);
+      await fs.unlink(join(this.#root, name)).catch(unlessMissing);
     }
   }
 

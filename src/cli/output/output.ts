@@ -35,6 +35,10 @@ export class Output {
     return this.#closed;
   }
 
+  get isTerminal(): boolean {
+    return this.#stream.isTTY === true;
+  }
+
   get failure(): ProglogError | undefined {
     return this.#failure;
   }

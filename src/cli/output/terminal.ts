@@ -13,6 +13,8 @@ export class Terminal {
   readonly #stderr: Host["stderr"];
   /** Only on a terminal, and not if `NO_COLOR` is set (https://no-color.org). */
   readonly #hasColour: boolean;
+  /** A message would continue its line, so it is removed first. */
+  #progress: Progress | undefined;
 
   constructor({ stderr, env }: Pick<Host, "stderr" | "env">) {
     this.#stderr = stderr;
@@ -21,6 +23,7 @@ export class Terminal {
 
   /** Writes one line without a prefix. */
   line(text: string): void {
+    this.#progress?.clear();
     this.#stderr.write(`${printable(text)}\n`);
   }
 
@@ -44,6 +47,7 @@ export class Terminal {
   }
 
   #inColour(colour: "yellow" | "red", lines: readonly string[]): void {
+    this.#progress?.clear();
     for (const text of lines) {
       const shown = printable(text);
       this.#stderr.write(`proglog: ${this.#hasColour ? styleText(colour, shown) : shown}\n`);
@@ -51,7 +55,7 @@ export class Terminal {
   }
 
   progress(): Progress {
-    return new Progress(this.#stderr);
+    return (this.#progress = new Progress(this.#stderr));
   }
 
   /** Prints log events of at least the level `least`. */

@@ -161,7 +161,10 @@ export class Connection {
    * A call with streams in both directions. The caller must call `release`, which cancels the call
    * if it is still running.
    */
-  duplex(name: LogMethodName | "Backup"): { call: ClientDuplexStream<Buffer, Buffer>; release: () => void } {
+  duplex(name: LogMethodName | "Backup"): {
+    call: ClientDuplexStream<Buffer, Buffer>;
+    release: () => void;
+  } {
     this.#assertOpen();
     const { path, requestSerialize, responseDeserialize } = METHODS[name];
     const call = this.#grpc.makeBidiStreamRequest(

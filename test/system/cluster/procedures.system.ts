@@ -1,4 +1,4 @@
-/** Runs the marked shell blocks of docs/operations.md on five servers with certificates and an access list. */
+/** Runs the marked shell blocks of docs/operations.md and backup.md on five servers with certificates and an access list. */
 import assert from "node:assert/strict";
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
@@ -15,7 +15,7 @@ import { root } from "../../support/root.ts";
 import { findBlocks, Machines } from "./machines.ts";
 import type { Block } from "./machines.ts";
 
-const PAGE = join(root, "docs", "operations.md");
+const PAGES = ["operations.md", "backup.md"].map((name) => join(root, "docs", name));
 const NAMES = ["a", "b", "c"] as const;
 const ALL = ["a", "b", "c", "d", "e"] as const;
 const RECORDS = 150;
@@ -35,7 +35,7 @@ interface Rest {
 }
 
 test("the procedures of docs/operations.md work on five servers", async (t) => {
-  const blocks = findBlocks(readFileSync(PAGE, "utf8"));
+  const blocks = PAGES.flatMap((page) => findBlocks(readFileSync(page, "utf8")));
   await using machines = await Machines.make(makeFolder(t), ALL);
   const certs = join(machines.home, "certs");
   const done = new Set<Block>();
@@ -202,12 +202,19 @@ test("the procedures of docs/operations.md work on five servers", async (t) => {
     assert.deepEqual(await values("b"), [...before, "after the loss 0"]);
   });
 
-  await section("Back up and restore", async ({ next }) => {
-    await next();
+  await section("Back up", ({ next }) => next());
+
+  await section("Restore a lost cluster", async ({ next }) => {
     await next();
     await ready("e");
-    await next();
     assert.deepEqual(await values("e"), await values(...NAMES));
+  });
+
+  await section("Export and import", async ({ next }) => {
+    await next();
+    await next();
+    const exported = await values(...NAMES);
+    assert.deepEqual(await values("e"), [...exported, ...exported]);
     await machines.lose("e");
   });
 

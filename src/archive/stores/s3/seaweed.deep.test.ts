@@ -1,7 +1,14 @@
+/** The store and the commands share one SeaweedFS, because it takes seconds to start. */
 import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
+import { makeFolder } from "../../../../test/support/program.ts";
 import { NEEDS_SEAWEED, type Seaweed, startSeaweed } from "../../../../test/support/seaweed.ts";
+import { beginCli, runCli, succeeds } from "../../../../test/support/server.ts";
+import { startTestServer } from "../../../testing/index.ts";
 import { keysIn, LONG, read, testWriting, text } from "../../testing/store-contract.ts";
+import { StoreFront } from "../../testing/store-front.ts";
 import { bodyOf } from "../body.ts";
 import type { ObjectStore } from "../object-store.ts";
 import { openStore } from "../open-store.ts";
@@ -50,5 +57,67 @@ describe("SeaweedFS as a store", NEEDS_SEAWEED, () => {
     const refusal = { code: "CONFIGURATION", message: /NoSuchBucket.*Create the bucket/ };
     await assert.rejects(storeAt("missing/a").get("head"), refusal);
     await assert.rejects(keysIn(storeAt("missing/a")), refusal);
+  });
+
+  test("wrong credentials and a missing bucket end each command with 78", async (t) => {
+    await using server = await startTestServer();
+    const env = { ...seaweed.env, PROGLOG_ADDRESS: server.address };
+    const dataDir = join(makeFolder(t), "data");
+    for (const command of [["backup"], ["restore", "--data-dir", dataDir], ["archive", "verify"]]) {
+      const wrong = { ...env, AWS_SECRET_ACCESS_KEY: "wrong-secret" };
+      const denied = await runCli([...command, `s3://${seaweed.bucket}/a`], { env: wrong });
+      assert.match(denied.stderr, /Check AWS_ACCESS_KEY_ID/);
+      assert.doesNotMatch(denied.stderr, /wrong-secret/);
+      const missing = await runCli([...command, "s3://missing/a"], { env });
+      assert.match(missing.stderr, /NoSuchBucket.*Create the bucket/);
+      assert.deepEqual([denied.code, missing.code], [78, 78]);
+    }
+  });
+
+  test("after Ctrl-C at any request, the backup is intact, and no server starts from a restore", async (t) => {
+    await using server = await startTestServer();
+    await using front = await StoreFront.start(seaweed.endpoint);
+    const folder = makeFolder(t);
+    const location = `s3://${seaweed.bucket}/interrupted`;
+    const env = { ...seaweed.env, PROGLOG_ADDRESS: server.address };
+    const client = server.client();
+    /** Interrupts while the answer to this request is due. False if the command needs fewer. */
+    const interrupted = async (args: string[], request: number): Promise<boolean> => {
+      const run = beginCli([...args, "--archive-endpoint", front.endpoint], env);
+      const last = front.requests + request;
+      front.intercept = () =>
+        front.requests !== last
+          ? undefined
+          : async (deliver) => {
+              await deliver();
+              run.signal("SIGINT");
+            };
+      const { code, stdout, stderr } = await run.ended;
+      if (front.requests < last && code === 0) return false;
+      assert.deepEqual([code, stdout], [130, ""], stderr);
+      assert.match(stderr, /^proglog: interrupted\. .*run the command again/);
+      return true;
+    };
+    await succeeds(["backup", location], env);
+    let records = 0;
+    do {
+      await succeeds(["archive", "verify", location], env);
+      await client.produce({ value: `record ${records++}` });
+    } while (records < 100 && (await interrupted(["backup", location], records)));
+    assert.ok(records > 8 && records < 100, `${records} requests`);
+
+    const dataDir = join(folder, "data");
+    let request = 1;
+    while (
+      request < 100 &&
+      (await interrupted(["restore", location, "--data-dir", dataDir], request++))
+    ) {
+      if (!existsSync(dataDir)) continue;
+      await assert.rejects(
+        startTestServer({ dataDir }).then((started) => started.close()),
+        /restore/,
+      );
+    }
+    assert.equal((await succeeds(["log", "export", dataDir])).split("\n").length - 1, records);
   });
 });

@@ -1,0 +1,266 @@
+import assert from "node:assert/strict";
+import * as fs from "node:fs";
+import { join } from "node:path";
+import { PassThrough, Writable } from "node:stream";
+import { describe, test, type TestContext } from "node:test";
+import { until } from "../../../test/support/cluster.ts";
+import { packed } from "../../../test/support/compressed.ts";
+import { commitOffsets } from "../../../test/support/consumer-groups.ts";
+import { KafkaClient } from "../../../test/support/kafka-client.ts";
+import { makeFolder } from "../../../test/support/program.ts";
+import { runCli, succeeds } from "../../../test/support/server.ts";
+import { refuse, reply, startMockS3 } from "../../archive/testing/mock-s3.ts";
+import { PRODUCE } from "../../kafka/messages/index.ts";
+import { startTestServer, type TestServer } from "../../testing/index.ts";
+import type { Host } from "../host.ts";
+import { main } from "../program.ts";
+
+const ORDERS = ["0", "1", "2", "3", "4"];
+
+/** A server whose topic `orders` has five records, and paths in a folder of the test. */
+async function setUp(t: TestContext) {
+  const server = await startTestServer({ topics: ["orders"] });
+  t.after(() => server.close());
+  const folder = makeFolder(t);
+  const at = (name: string): string => join(folder, name);
+  const orders = server.client().topic("orders");
+  for (const value of ORDERS) await orders.produce({ value });
+  const env = { PROGLOG_ADDRESS: server.address };
+  const run = (...args: string[]): Promise<string> => succeeds(args, env);
+  const json = async (...args: string[]): Promise<Record<string, unknown>> =>
+    JSON.parse(await run(...args, "--json")) as Record<string, unknown>;
+  const fails = async (code: number, message: RegExp, ...args: string[]): Promise<void> => {
+    const result = await runCli(args, { env });
+    assert.match(result.stderr, message);
+    assert.deepEqual([result.code, result.stdout], [code, ""]);
+  };
+  return { server, orders, at, env, run, json, fails };
+}
+
+async function recordsOf(server: TestServer, topic: string): Promise<string[]> {
+  const records = server
+    .client()
+    .topic(topic)
+    .records({ from: "start", consistency: "linearizable" });
+  const seen: string[] = [];
+  for await (const record of records) seen.push(`${record.offset}:${record.text()}`);
+  return seen;
+}
+
+function runWith(
+  args: string[],
+  streams: Pick<Host, "stdout" | "stderr" | "env">,
+): Promise<number> {
+  const onEndSignal = () => (): void => undefined;
+  return main(args, {
+    ...streams,
+    stdin: new PassThrough(),
+    pid: 1,
+    onEndSignal,
+    exit: () => undefined,
+  });
+}
+
+function collector(isTTY = false): Writable & { isTTY: boolean; chunks: Buffer[] } {
+  const chunks: Buffer[] = [];
+  const write = (chunk: Buffer, _: unknown, done: () => void): void => {
+    chunks.push(chunk);
+    done();
+  };
+  return Object.assign(new Writable({ write }), { isTTY, chunks });
+}
+
+describe("backup and restore", () => {
+  test("a partition whose first records are deleted keeps its offsets, and its groups continue", async (t) => {
+    const { server, orders, at, run, json } = await setUp(t);
+    await run("cluster", "delete-before", "2", "--topic", "orders");
+    await commitOffsets(server.kafka, "kafka", { topic: "orders", committed: [3] });
+    await orders.consumer("billing", { follow: false }).run(() => undefined);
+    assert.match(
+      await run("backup", at("backup")),
+      /^the backup has everything up to 20.*\ncopied .*\nto check it: /,
+    );
+    await orders.produce({ value: "5" });
+    assert.equal(
+      (await json("backup", at("backup")))["entries"],
+      1,
+      "a later run adds what is new",
+    );
+    assert.match(
+      await run("archive", "verify", at("backup")),
+      /^backup of the cluster .*\nrestorable: .*\nall objects are intact\n$/,
+    );
+    assert.match(
+      await run("restore", at("backup"), "--data-dir", at("data")),
+      /proglog agent --data-dir /,
+    );
+
+    await using restored = await startTestServer({ dataDir: at("data") });
+    assert.deepEqual(await recordsOf(restored, "orders"), ["2:2", "3:3", "4:4", "5:5"]);
+    assert.match(
+      await run("group", "describe", "kafka", "-a", restored.address),
+      /orders +0 +3 +6 +3/,
+    );
+    const handled: number[] = [];
+    const billing = restored.client().topic("orders").consumer("billing", { follow: false });
+    await billing.run(({ offset }) => void handled.push(offset));
+    assert.deepEqual(handled, [5]);
+  });
+
+  test("a tar file has all records of a zstd topic", async (t) => {
+    const { server, at, run } = await setUp(t);
+    const values = Array.from({ length: 200 }, (_, number) => `value ${number}`);
+    const records = packed(
+      values.map((value) => ({ value: Buffer.from(value) })),
+      "zstd",
+    );
+    using kafka = await KafkaClient.open(server.kafka);
+    const topicData = [{ name: "orders", partitionData: [{ index: 0, records }] }];
+    await kafka.ask(PRODUCE, 7, { acks: -1, timeoutMs: 60_000, topicData });
+    await run("backup", at("all.tar"));
+    await run("restore", at("all.tar"), "--data-dir", at("data"));
+    await using restored = await startTestServer({ dataDir: at("data") });
+    assert.deepEqual(
+      await recordsOf(restored, "orders"),
+      [...ORDERS, ...values].map((value, offset) => `${offset}:${value}`),
+    );
+  });
+
+  test("a time before its deletion brings a topic back, and a time outside is rejected", async (t) => {
+    const { server, at, env, run, json, fails } = await setUp(t);
+    const { time, index } = await json("backup", at("backup"));
+    await until(() => Date.now() > Date.parse(String(time)), "the clock stands still");
+    await run("topic", "delete", "orders");
+    await run("backup", at("backup"));
+    const restore = ["restore", at("backup"), "--data-dir", at("before")];
+    await fails(
+      1,
+      /before its first entry. The nearest exact target is 20/,
+      ...restore,
+      "--to",
+      "2001-01-01",
+    );
+    await fails(1, /after its last entry/, ...restore, "--to", "2999-01-01");
+    await fails(1, /after its last entry/, ...restore, "--to-index", "9999");
+    await fails(2, /Give a time like/, ...restore, "--to", "yesterday");
+    await fails(2, /cannot be used with/, ...restore, "--to-index", "1", "--take-over");
+    await fails(1, /has backups/, ...restore, "--take-over");
+    assert.equal((await json(...restore, "--to", String(time)))["index"], index);
+    const input = await run(
+      "log",
+      "export",
+      at("before"),
+      "--topic",
+      "orders",
+      "--partition",
+      "all",
+    );
+    assert.equal((await runCli(["log", "import", "-a", server.address], { env, input })).code, 0);
+    assert.equal((await recordsOf(server, "orders")).length, ORDERS.length);
+  });
+
+  test("a damaged, cut or missing object fails, and no server starts from the directory", async (t) => {
+    const { orders, at, run, json, fails } = await setUp(t);
+    await run("backup", at("backup"));
+    await orders.produce({ value: "in the second pack" });
+    await run("backup", at("backup"));
+    const name = fs.readdirSync(at("backup/packs")).sort().at(-1) ?? "";
+    const path = at(`backup/packs/${name}`);
+    const whole = fs.readFileSync(path);
+    const restore = ["restore", at("backup"), "--data-dir", at("data")];
+    for (const bytes of [Buffer.from(whole).fill("X", 70, 71), whole.subarray(0, -1), undefined]) {
+      if (bytes === undefined) fs.rmSync(path);
+      else fs.writeFileSync(path, bytes);
+      await fails(1, new RegExp(name), "archive", "verify", at("backup"));
+      await fails(1, new RegExp(name), ...restore);
+    }
+    await assert.rejects(
+      startTestServer({ dataDir: at("data") }).then((server) => server.close()),
+      /restore/,
+    );
+    fs.writeFileSync(path, whole);
+    for (const head of fs.readdirSync(at("backup")))
+      if (head.startsWith("head")) fs.rmSync(at(`backup/${head}`));
+    await fails(1, /--rebuild/, ...restore);
+    await fails(1, /--rebuild/, "backup", at("backup"));
+    assert.equal((await json("archive", "verify", "--rebuild", at("backup")))["rebuilt"], true);
+    await run(...restore);
+  });
+
+  test("places that are used or missing are rejected, and stay as they are", async (t) => {
+    const { server, at, run, fails } = await setUp(t);
+    await run("backup", at("backup"));
+    await using other = await startTestServer();
+    await fails(78, /belongs to the cluster/, "backup", at("backup"), "--address", other.address);
+    fs.mkdirSync(at("used"));
+    fs.writeFileSync(at("used/notes.txt"), "mine");
+    await fails(78, /not empty/, "restore", at("backup"), "--data-dir", at("used"));
+    await fails(78, /neither an archive nor empty/, "backup", at("used"));
+    assert.deepEqual(fs.readdirSync(at("used")), ["notes.txt"]);
+    const running = await runCli(["restore", at("backup"), "--data-dir", server.agent.dataDir]);
+    assert.notEqual(running.code, 0);
+    await fails(78, /no archive/, "restore", at("none"), "--data-dir", at("data"));
+    await fails(78, /does not exist/, "archive", "status", at("none.tar"));
+    await fails(78, /standard input/, "restore", "-", "--data-dir", at("data"));
+    await fails(
+      1,
+      /--retention needs a directory or S3/,
+      "backup",
+      at("a.tar"),
+      "--retention",
+      "1d",
+    );
+    await fails(2, /needs a unit/, "backup", at("backup"), "--retention", "30");
+    await fails(1, /127\.0\.0\.1:1/, "backup", at("a.tar"), "--address", "127.0.0.1:1");
+    assert.deepEqual(fs.readdirSync(at(".")).sort(), ["backup", "used"]);
+  });
+
+  test("a store that ignores conditions gets no backup", async (t) => {
+    const { env } = await setUp(t);
+    const s3 = await startMockS3(t);
+    const empty = "<ListBucketResult><IsTruncated>false</IsTruncated></ListBucketResult>";
+    s3.replyWith(
+      refuse(503, "SlowDown"),
+      reply(200, empty),
+      reply(200, empty),
+      reply(200, "", { etag: '"1"' }),
+    );
+    const { code, stderr } = await runCli(["backup", "s3://bucket/a"], {
+      env: { ...env, ...s3.env },
+    });
+    assert.match(stderr, /SlowDown.*trying again\n.*ignores If-None-Match/);
+    assert.equal(code, 78);
+  });
+
+  test("standard output gets only the tar file, and a reader that leaves is a failure", async (t) => {
+    const { at, env, run, fails } = await setUp(t);
+    const [stdout, stderr] = [collector(), collector()];
+    assert.equal(await runWith(["backup", "-"], { stdout, stderr, env }), 0);
+    assert.match(stderr.chunks.join(""), /^the backup has everything/);
+    const tar = Buffer.concat(stdout.chunks);
+    fs.writeFileSync(at("a.tar"), tar);
+    await run("archive", "verify", at("a.tar"));
+    fs.writeFileSync(at("a.tar"), tar.subarray(0, -1024));
+    await fails(1, /is cut/, "restore", at("a.tar"), "--data-dir", at("data"));
+
+    const gone = Object.assign(new Error("write EPIPE"), { code: "EPIPE" });
+    const closed = new Writable({ write: (_chunk, _encoding, done) => done(gone) });
+    assert.equal(await runWith(["backup", "-"], { stdout: closed, stderr, env }), 74);
+    assert.equal(await runWith(["backup", "-"], { stdout: collector(true), stderr, env }), 1);
+    assert.match(stderr.chunks.join(""), /closed before the end.*\n.*not written to a terminal/);
+  });
+
+  test("only a terminal gets a progress bar, which is removed at the end", async (t) => {
+    const { at, env } = await setUp(t);
+    for (const args of [
+      ["backup", at("backup")],
+      ["archive", "verify", at("backup")],
+    ]) {
+      const [terminal, pipe] = [collector(true), collector()];
+      for (const stderr of [terminal, pipe])
+        await runWith(args, { stdout: collector(), stderr, env });
+      assert.match(terminal.chunks.join(""), /\[[#-]{20}\] +\d+ % /);
+      assert.deepEqual([String(terminal.chunks.at(-1)), pipe.chunks], ["\r\u001b[K", []]);
+    }
+  });
+});

@@ -1,0 +1,157 @@
+import type { Command } from "commander";
+import { takeOverArchive } from "../../agent/index.ts";
+import { describeArchive, rebuildHead, verifyArchive } from "../../archive/index.ts";
+import type { ArchiveDescription } from "../../archive/index.ts";
+import {
+  addStoreOptions,
+  locationOf,
+  pointJson,
+  pointText,
+  reachStore,
+  shellWord,
+  withProgress,
+} from "../archive/archive-work.ts";
+import type { StoreChoice } from "../archive/archive-work.ts";
+import { counted } from "../output/counted.ts";
+import { notice } from "../output/notice.ts";
+import { sizeInWords } from "../output/sizes.ts";
+import type { Context, Run } from "../run.ts";
+import { typedPath } from "../user-input.ts";
+
+interface ArchiveOptions extends StoreChoice {
+  readonly rebuild?: boolean;
+  readonly dataDir?: string;
+}
+
+type Work = (context: Context, location: string, options: ArchiveOptions) => Promise<undefined>;
+
+export function define(command: Command, run: Run): void {
+  const add = (name: string, description: string, work: Work): Command =>
+    addStoreOptions(command.command(name))
+      .description(description)
+      .argument(
+        "<location>",
+        "a backup or a continuous archive: a directory, s3://BUCKET/PREFIX or FILE.tar",
+      )
+      .action(async (location: string, options: ArchiveOptions) => {
+        await run(options, (context) => work(context, locationOf(location), options));
+      });
+  add("status", "show the size of an archive, and the times that can be restored", status);
+  add(
+    "verify",
+    "read and check every object; the exit code is 1 if one is damaged or missing",
+    verify,
+  ).option("--rebuild", "if the object head is lost, first write it again from the other objects");
+  add(
+    "take-over",
+    "after cluster recover, give the continuous archive to the recovered cluster",
+    takeOver,
+  ).requiredOption(
+    "--data-dir <directory>",
+    "the data directory of the recovered server, which must be stopped",
+  );
+}
+
+async function status(
+  context: Context,
+  location: string,
+  options: ArchiveOptions,
+): Promise<undefined> {
+  const { signal } = context;
+  const description = await withProgress(context, "Nothing was changed", async () =>
+    describeArchive({ store: await reachStore(context, location, options), signal }),
+  );
+  print(context, location, description, {});
+  return undefined;
+}
+
+async function verify(
+  context: Context,
+  location: string,
+  options: ArchiveOptions,
+): Promise<undefined> {
+  const { signal, json, out } = context;
+  const whenInterrupted = "The archive was not checked to its end";
+  const { description, rebuilt } = await withProgress(context, whenInterrupted, async (show) => {
+    const store = await reachStore(context, location, options);
+    const isRebuilt = options.rebuild === true && (await rebuildHead({ store, signal }));
+    if (isRebuilt)
+      notice(
+        context,
+        "head was missing, and is written again. Check that the archive ends where you expect",
+      );
+    const onProgress = ({
+      doneBytes,
+      totalBytes,
+    }: {
+      doneBytes: number;
+      totalBytes: number;
+    }): void => show(doneBytes / totalBytes, doneBytes);
+    return { description: await verifyArchive({ store, signal, onProgress }), rebuilt: isRebuilt };
+  });
+  print(context, location, description, { verified: true, rebuilt });
+  if (!json) out.line("all objects are intact");
+  return undefined;
+}
+
+function print(
+  context: Context,
+  location: string,
+  description: ArchiveDescription,
+  more: object,
+): void {
+  const { out, json } = context;
+  const { head, packs, tailObjects, sizeBytes, pendingErasures, end, restorable } = description;
+  const { kind, owner: clusterId } = head;
+  if (description.isUnfinished) {
+    const why =
+      kind === "backup"
+        ? "the last backup is still running, or was interrupted"
+        : "the leader has not caught up";
+    notice(context, `entries are missing at the end: ${why}`);
+  }
+  if (json) {
+    const ranges = restorable.map(({ first, last }) => ({
+      first: pointJson(first),
+      last: pointJson(last),
+    }));
+    const figures = { packs, tailObjects, sizeBytes, pendingErasures };
+    const points = { end: end === undefined ? null : pointJson(end), restorable: ranges };
+    out.json({ location, kind, clusterId, ...figures, ...points, ...more });
+    return;
+  }
+  const what = kind === "backup" ? "backup" : "continuous archive";
+  const whose = clusterId === "" ? "" : ` of the cluster ${clusterId}`;
+  out.line(`${what}${whose}: ${counted(packs + tailObjects, "object")}, ${sizeInWords(sizeBytes)}`);
+  for (const { first, last } of restorable)
+    out.line(`restorable: ${pointText(first)} to ${pointText(last)}`);
+  if (restorable.length === 0) out.line("nothing can be restored yet");
+  if (pendingErasures > 0)
+    out.line(
+      `objects may still have the content of ${counted(pendingErasures, "erasure")}; no restore has it`,
+    );
+}
+
+async function takeOver(
+  context: Context,
+  location: string,
+  options: ArchiveOptions,
+): Promise<undefined> {
+  const { signal, json, out } = context;
+  const dataDir = typedPath(options.dataDir ?? "", "--data-dir");
+  const { clusterId, archivedIndex } = await withProgress(
+    context,
+    "Run the command again",
+    async () =>
+      takeOverArchive({ store: await reachStore(context, location, options), dataDir, signal }),
+  );
+  if (json) {
+    out.json({ location, clusterId, archivedIndex });
+    return undefined;
+  }
+  out.line(
+    `the archive belongs to the cluster ${clusterId} now, and ends at index ${archivedIndex}`,
+  );
+  out.line(`start the server with --archive ${shellWord(location)}`);
+  return undefined;
+}

@@ -1,0 +1,175 @@
+import type { Command } from "commander";
+import {
+  receivePack,
+  runBackup,
+  runOneTimeBackup,
+  storeKind,
+  tarFileOutput,
+  TarWriter,
+} from "../../archive/index.ts";
+import type { BackupSource, BackupSummary, TarOutput } from "../../archive/index.ts";
+import { ProglogError, systemClock } from "../../base/index.ts";
+import type { ClusterClient } from "../../client/index.ts";
+import {
+  addStoreOptions,
+  locationOf,
+  noticeRetry,
+  pointJson,
+  pointText,
+  reachStore,
+  shellWord,
+  withProgress,
+} from "../archive/archive-work.ts";
+import type { StoreChoice } from "../archive/archive-work.ts";
+import { addClientOptions } from "../client-options.ts";
+import type { ClientOptions } from "../client-options.ts";
+import { clientOf, retentionOption } from "../operator.ts";
+import { counted } from "../output/counted.ts";
+import { notice } from "../output/notice.ts";
+import { jsonOf } from "../output/output.ts";
+import { sizeInWords } from "../output/sizes.ts";
+import type { Context, Run } from "../run.ts";
+
+interface BackupOptions extends ClientOptions, StoreChoice {
+  readonly retention?: number;
+}
+
+export function define(command: Command, run: Run): void {
+  addClientOptions(command);
+  addStoreOptions(command)
+    .argument(
+      "<destination>",
+      "a directory, s3://BUCKET/PREFIX, FILE.tar, or - for a tar file on standard output",
+    )
+    .addOption(
+      retentionOption(
+        "delete what only a restore to an earlier time would need, such as 30d (default: keep all)",
+      ),
+    )
+    .addHelpText(
+      "after",
+      "\nA later run into the same directory or prefix adds only the new entries.\n" +
+        "With an access list, this needs a line that names the action backup.",
+    )
+    .action(async (destination: string, options: BackupOptions) => {
+      await run(options, (context) => backUp(context, locationOf(destination), options));
+    });
+}
+
+async function backUp(
+  context: Context,
+  location: string,
+  options: BackupOptions,
+): Promise<undefined> {
+  const isTar = storeKind(location) === "tar";
+  if (isTar && options.retention !== undefined) {
+    const message = "--retention needs a directory or S3, because a tar file has only one backup";
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  if (location === "-" && context.out.isTerminal) {
+    const message =
+      "a tar file is not written to a terminal: redirect standard output, or give FILE.tar";
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  const whenInterrupted = isTar
+    ? "The tar file is not a backup: run the command again"
+    : "Earlier backups are intact: run the command again to continue";
+  const summary = await withProgress(context, whenInterrupted, async (show) => {
+    const { signal } = context;
+    const store = isTar ? undefined : await reachStore(context, location, options);
+    await using client = clientOf(context, options);
+    const run: Omit<Parameters<typeof runBackup>[0], "store"> = {
+      source: await reachSource(client, signal),
+      signal,
+      onRetry: (error) => noticeRetry(context, error),
+      onProgress: ({ doneEntries, totalEntries, uploadedBytes }) =>
+        show(doneEntries / totalEntries, uploadedBytes),
+    };
+    if (store !== undefined)
+      return await runBackup({ ...run, store, retentionMs: options.retention });
+    const output = location === "-" ? standardOutput(context) : await tarFileOutput(location);
+    await using tar = new TarWriter(output, systemClock);
+    const written = await runOneTimeBackup({ ...run, output: tar }).catch((error: unknown) => {
+      // For other commands, a reader that leaves is a success.
+      throw context.out.isClosed ? outputClosed(context) : error;
+    });
+    await tar.finish();
+    return written;
+  });
+  report(context, location, summary);
+  return undefined;
+}
+
+async function reachSource(client: ClusterClient, first: AbortSignal): Promise<BackupSource> {
+  const reader = client.backupReader();
+  // A wrong address fails at once. A cluster that elects a leader gets the time of the retries.
+  await reader.barrier(first).catch((error: unknown) => {
+    if (ProglogError.from(error).code !== "NOT_LEADER") throw withAdvice(error);
+  });
+  const passing = (caught: unknown): never => {
+    const { code, message } = ProglogError.from(caught);
+    // The server may not have noticed yet that the last call of this backup has ended.
+    const passes = ["NOT_LEADER", "DEADLINE_EXCEEDED", "RESOURCE_EXHAUSTED"].includes(code);
+    throw passes ? new ProglogError("UNAVAILABLE", message, { cause: caught }) : caught;
+  };
+  return {
+    barrier: (signal) => reader.barrier(signal).catch(passing),
+    cursorAt: (index, signal) => reader.cursorAt(index, signal).catch(passing),
+    pack: (from, last, signal) =>
+      receivePack(reader.stream(from, last, signal), from).catch(passing),
+  };
+}
+
+function withAdvice(caught: unknown): unknown {
+  const { code, message } = ProglogError.from(caught);
+  if (code !== "PERMISSION_DENIED") return caught;
+  const advice =
+    "The access list needs a line that names the action, such as: p, CLIENT, *, backup";
+  return new ProglogError(code, `${message}. ${advice}`, { cause: caught });
+}
+
+function standardOutput(context: Context): TarOutput {
+  const flush = async (): Promise<void> => {
+    await context.out.flush();
+    if (context.out.isClosed) throw outputClosed(context);
+  };
+  return {
+    location: "standard output",
+    write: (bytes) => {
+      context.out.write(bytes);
+      return flush();
+    },
+    commit: flush,
+    close: () => Promise.resolve(),
+  };
+}
+
+function outputClosed({ out }: Context): ProglogError {
+  const message = "standard output was closed before the end, so the tar file is not a backup";
+  return out.failure ?? new ProglogError("STORAGE_FAILED", message);
+}
+
+function report(context: Context, location: string, summary: BackupSummary): void {
+  const { lastIndex: index, lastAppendedAt: appendedAt, ...figures } = summary;
+  const { entries, uploadedBytes, totalBytes, rewrittenPacks, expiredPacks } = figures;
+  for (const { fromIndex, toIndex } of figures.gaps) {
+    notice(
+      context,
+      `the cluster deleted the entries ${fromIndex} to ${toIndex} before this backup, so times around them ` +
+        "cannot be restored. To keep them, back up more often than records expire",
+    );
+  }
+  const lines = context.json
+    ? [jsonOf({ location, ...pointJson({ index, appendedAt }), ...figures })]
+    : [
+        `the backup has everything up to ${pointText({ index, appendedAt })}`,
+        `copied ${entries === 1 ? "1 entry" : `${entries} entries`}, ${sizeInWords(uploadedBytes)}; the backup has ${sizeInWords(totalBytes)}`,
+        ...(rewrittenPacks + expiredPacks === 0
+          ? []
+          : [
+              `erasure and retention rewrote ${counted(rewrittenPacks, "object")}, and deleted ${expiredPacks}`,
+            ]),
+        `to check it: proglog archive verify ${location === "-" ? "FILE.tar" : shellWord(location)}`,
+      ];
+  for (const line of lines) (location === "-" ? context.terminal : context.out).line(line);
+}
