@@ -33,6 +33,12 @@ x-environment: &environment
   PROGLOG_GOSSIP_KEY: ${PROGLOG_GOSSIP_KEY:?create one with head -c 32 /dev/urandom | base64}
   # Allowed because only this network, and this machine through the ports below, can reach the servers.
   PROGLOG_INSECURE: "true"
+  # A continuous archive, if PROGLOG_ARCHIVE is set to s3://bucket/prefix. Empty variables count as not set.
+  PROGLOG_ARCHIVE: ${PROGLOG_ARCHIVE:-}
+  AWS_ENDPOINT_URL: ${AWS_ENDPOINT_URL:-}
+  AWS_REGION: ${AWS_REGION:-}
+  AWS_ACCESS_KEY_ID: ${AWS_ACCESS_KEY_ID:-}
+  AWS_SECRET_ACCESS_KEY: ${AWS_SECRET_ACCESS_KEY:-}
   NODE_OPTIONS: --max-old-space-size-percentage=60
 
 services:

@@ -15,6 +15,12 @@ COPY scripts scripts
 COPY src src
 RUN node scripts/bundle.mjs dist && mkdir /empty
 
+# Amazon's credential provider, for `--archive-credentials aws`. It is too large for the package.
+FROM --platform=$BUILDPLATFORM docker.io/library/node:${NODE_MAJOR}-slim AS aws
+WORKDIR /app
+COPY deploy/aws/package.json deploy/aws/package-lock.json ./
+RUN npm ci --ignore-scripts --no-audit --no-fund
+
 # V8's code cache for the modules of a server. Node uses it only with the same version, processor architecture and user,
 # and otherwise compiles as usual. `--help` loads these modules, and starts nothing.
 FROM --platform=$BUILDPLATFORM gcr.io/distroless/nodejs${NODE_MAJOR}-debian13:nonroot AS code-cache
@@ -48,6 +54,7 @@ WORKDIR /app
 COPY --from=build --chown=65532:65532 --chmod=0750 /empty /var/lib/proglog
 COPY LICENSE package.json ./
 COPY proto proto
+COPY --from=aws /app/node_modules node_modules
 COPY --from=build /app/dist dist
 # The cache is code, so the server must not be able to change it.
 COPY --from=code-cache --chown=0:0 --chmod=0555 /app/code-cache code-cache

@@ -45,6 +45,21 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} has lost entries that it had acknowledged, and does not vote"
+      - alert: ProglogArchiveBehind
+        expr: max by (job) (proglog_archive_lag_seconds) > 60 + max by (job) (proglog_archive_interval_seconds)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of {{ $labels.job }} lacks the records of the last {{ $value | humanizeDuration }}"
+      # Every server with an archive exports its interval, and only a leader with one exports the lag.
+      - alert: ProglogArchiveNotWritten
+        expr: max by (job) (proglog_archive_interval_seconds) unless max by (job) (proglog_archive_lag_seconds)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} has an archive, but no leader writes to it"
       # In the last five minutes, the lag was never below its highest value of the five minutes before. After a change of the
       # leader, another server reports it.
       - alert: ProglogConsumerGroupBehind

@@ -71,7 +71,9 @@ describe("compose.yaml", () => {
       const { NODE_OPTIONS, PROGLOG_GOSSIP_KEY, ...env } = environment;
       assert.match(PROGLOG_GOSSIP_KEY ?? "", /^\$\{PROGLOG_GOSSIP_KEY:\?/, "it must be given");
       assert.match(NODE_OPTIONS ?? "", /max-old-space-size-percentage/);
-      const config = await loadConfig({ env: { ...env, PROGLOG_GOSSIP_KEY: GOSSIP_KEY } });
+      assert.equal(env["PROGLOG_ARCHIVE"], "${PROGLOG_ARCHIVE:-}", "it is optional");
+      const given = { PROGLOG_GOSSIP_KEY: GOSSIP_KEY, PROGLOG_ARCHIVE: "s3://bucket/shop" };
+      const config = await loadConfig({ env: { ...env, ...given } });
       assert.equal(config.nodeName, name);
       assert.ok(config.startJoinAddrs.includes(`${name}:8401`));
       assert.equal(config.advertiseRpcAddr, `${name}:8400`);

@@ -356,6 +356,8 @@ describe("for all values", needsHelm, () => {
       assert.equal(read.fsync, "always");
       assert.ok(read.bootstrapExpect >= 1);
       assert.equal(read.healthPort, 8402);
+      assert.equal(read.archive, name === "single" ? "s3://logs/shop" : "");
+      assert.equal(env.has("AWS_SECRET_ACCESS_KEY"), read.archive !== "");
       assert.equal(read.insecure, read.serverTlsCertFile === "");
     }
   });

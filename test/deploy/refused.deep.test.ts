@@ -52,7 +52,10 @@ const REFUSED: readonly (readonly [values: string, set: string, said: RegExp])[]
     /tls\.existingSecret is missing: tls\.mode secret needs a Secret with ca\.crt/,
   ],
   ["default", "tls.existingSecret=x", /tls\.existingSecret is set, .*: set tls\.mode to secret/],
+  ["single", "archive.existingSecret=", /archive\.existingSecret is missing: set it to a Secret/],
+  ["single", "archive.location=", /archive\.location is missing, .*: set it to s3:/],
   // Contradictions.
+  ["single", "archive.credentials=aws", /its keys would replace the role .*: remove one/],
   ["default", "kafka.existingSecret=x", /no port for Kafka clients: set ports\.kafka=9092/],
   ["default", "ports.kafka=8400", /ports\.kafka and ports\.rpc are both 8400/],
   ["nodeport", "tls.insecure=false", /tls\.mode: with disabled, .*: set tls\.insecure=true/],

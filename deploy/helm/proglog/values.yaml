@@ -84,6 +84,20 @@ kafka:
   existingSecret: ""
   secretKey: kafka-users
 
+# A continuous archive in S3: docs/backup.md.
+archive:
+  # s3://bucket/prefix. Empty: off.
+  location: ""
+  # Empty: the defaults of the agent (1s, 7d, AWS, us-east-1).
+  interval: ""
+  retention: ""
+  endpoint: ""
+  region: ""
+  # env: the keys of existingSecret. aws: the role of the pod or the machine (serviceAccount.annotations).
+  credentials: env
+  # A Secret with the entries AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  existingSecret: ""
+
 ports:
   rpc: 8400
   gossip: 8401
@@ -166,6 +180,7 @@ externalAccess:
     # gateway.networking.k8s.io/<version>: v1 since Gateway API 1.5, v1alpha2 before.
     apiVersion: v1
 
+# Limits incoming connections only. If another policy limits outgoing ones, it must allow the archive's store.
 networkPolicy:
   enabled: false
   # Clients that may reach the RPC, HTTP and Kafka ports, as NetworkPolicyPeers. Empty: all.

@@ -265,6 +265,24 @@ spec:
               value: /etc/proglog/tls/$(POD_NAME).key
             - name: PROGLOG_SERVER_TLS_CA_FILE
               value: /etc/proglog/tls/ca.crt
+            - name: PROGLOG_ARCHIVE
+              value: s3://logs/shop
+            - name: PROGLOG_ARCHIVE_RETENTION
+              value: 30d
+            - name: PROGLOG_ARCHIVE_ENDPOINT
+              value: https://s3.example.com
+            - name: PROGLOG_ARCHIVE_CREDENTIALS
+              value: env
+            - name: AWS_ACCESS_KEY_ID
+              valueFrom:
+                secretKeyRef:
+                  name: proglog-archive
+                  key: AWS_ACCESS_KEY_ID
+            - name: AWS_SECRET_ACCESS_KEY
+              valueFrom:
+                secretKeyRef:
+                  name: proglog-archive
+                  key: AWS_SECRET_ACCESS_KEY
             - name: NODE_OPTIONS
               value: --max-old-space-size-percentage=60
             - name: UV_THREADPOOL_SIZE

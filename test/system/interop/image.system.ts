@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
-import { chownSync, mkdirSync, readdirSync, writeFileSync } from "node:fs";
+import { chownSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, before, describe, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -19,6 +19,8 @@ const NAMES = ["log-0", "log-1", "log-2"];
 const STOP_SECONDS = 40;
 /** Name resolution of restarted containers is slow. */
 const PATIENCE_MS = 180_000;
+
+const INSTALLED_PACKAGE = /(?:^|\/)node_modules\/(?:@[^/]+\/)?[^/@.][^/]*$/;
 
 /** Appends one record with kafkajs. Arguments: the folder of kafkajs, a bootstrap server, the value. */
 const KAFKA_PRODUCER = `const [folder, broker, value] = process.argv.slice(1);
@@ -66,14 +68,27 @@ describe("the image", needsContainers, () => {
     const { stdout } = containers.run({ more: ["--entrypoint", "/nodejs/bin/node"] }, "-e", list);
     const files = JSON.parse(stdout) as string[];
     assert.ok(files.includes("dist/cli/main.js"));
-    const unwanted = /^dist\/.*\.test\.|^src\/|^node_modules|^\.git/;
+    const unwanted = /^dist\/.*\.test\.|^src\/|^\.git/;
     assert.deepEqual(
       files.filter((file) => unwanted.test(file)),
       [],
     );
+    const lock = readFileSync(join(root, "deploy", "aws", "package-lock.json"), "utf8");
+    const { packages } = JSON.parse(lock) as { readonly packages: object };
+    assert.deepEqual(
+      files.filter((file) => INSTALLED_PACKAGE.test(file)).toSorted(),
+      Object.keys(packages).filter(Boolean).toSorted(),
+    );
   });
 
-  test("the bill of materials lists exactly the packages in the image", () => {
+  test("the server can load Amazon's credential provider", () => {
+    const load = `const from = require("module").createRequire("/app/dist/bundle/archive.js");
+      process.stdout.write(typeof from("@aws-sdk/credential-provider-node").defaultProvider)`;
+    const { stdout } = containers.run({ more: ["--entrypoint", "/nodejs/bin/node"] }, "-e", load);
+    assert.equal(stdout, "function");
+  });
+
+  test("the bill of materials lists exactly the packages in the bundle", () => {
     const read = `process.stdout.write(require("fs").readFileSync("/app/dist/bundle/sbom.cdx.json"))`;
     const { stdout } = containers.run({ more: ["--entrypoint", "/nodejs/bin/node"] }, "-e", read);
     assert.deepEqual(

@@ -64,6 +64,7 @@ interface Expected {
 /**
  * An hour of two servers: one is healthy; the other fails one call in ten, and its disk fills up. Two of
  * five consumer groups do not catch up, one has a stuck record, one has dead letters, and one table is nearly full.
+ * Of four other clusters with an archive, one cannot write it, and the leader of one has none.
  */
 function rulesTest(): unknown {
   const well = 'instance="well",job="proglog"';
@@ -85,6 +86,12 @@ function rulesTest(): unknown {
   /** `records`: the lowest lag of the last five minutes. */
   const behind = (group: string, records: number): Expected =>
     about(group, `is ${records} records behind in orders and does not catch up`);
+  const archiveOf = (name: string, job: string): string =>
+    `proglog_archive_${name}_seconds{instance="well",job="${job}"}`;
+  const ofJob = (job: string, summary: string): Expected => ({
+    exp_labels: { severity: "warning", job },
+    exp_annotations: { summary },
+  });
   const severity = (word: string, job = "proglog"): Record<string, string> => ({
     severity: word,
     instance: "ill",
@@ -120,8 +127,21 @@ function rulesTest(): unknown {
           series(`proglog_table_used_ratio{${well},table="partitions"}`, steady(0.85)),
           series(`proglog_table_used_ratio{${ill},table="partitions"}`, steady(0.8)),
           series(`proglog_table_used_ratio{${well},table="group_offsets"}`, steady(0.79)),
+          series(archiveOf("interval", "healthy"), steady(1)),
+          series(archiveOf("lag", "healthy"), steady(1.2)),
+          series(archiveOf("interval", "hourly"), steady(3_600)),
+          series(archiveOf("lag", "hourly"), steady(3_000)),
+          series(archiveOf("interval", "failing"), steady(1)),
+          series(archiveOf("lag", "failing"), "0+60x60"),
+          series(archiveOf("interval", "mixed"), steady(1)),
         ],
         alert_rule_test: [
+          alert("ProglogArchiveBehind", [
+            ofJob("failing", "The archive of failing lacks the records of the last 30m 0s"),
+          ]),
+          alert("ProglogArchiveNotWritten", [
+            ofJob("mixed", "mixed has an archive, but no leader writes to it"),
+          ]),
           alert("ProglogDown", []),
           alert("ProglogNoLeader", []),
           alert("ProglogConsumerGroupBehind", [behind("stopped", 7), behind("slow", 250)]),

@@ -1,5 +1,10 @@
-# One server, with files made with proglog certs.
+# One server, with files made with proglog certs, and an archive.
 replicas: 1
 gossip: { existingSecret: proglog-gossip }
 tls: { mode: secret, existingSecret: proglog-tls }
 smoke: { existingSecret: proglog-root }
+archive:
+  location: s3://logs/shop
+  endpoint: https://s3.example.com
+  retention: 30d
+  existingSecret: proglog-archive

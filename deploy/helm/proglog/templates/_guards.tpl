@@ -7,6 +7,7 @@ solution.
 {{- include "proglog.guardNames" . -}}
 {{- include "proglog.guardPorts" . -}}
 {{- include "proglog.guardSecrets" . -}}
+{{- include "proglog.guardArchive" . -}}
 {{- include "proglog.guardExternal" . -}}
 {{- include "proglog.guardImmutable" . -}}
 {{- end -}}
@@ -91,6 +92,20 @@ solution.
 {{- end -}}
 {{- if and .Values.acl.policy .Values.acl.existingConfigMap -}}
 {{- fail "acl: policy and existingConfigMap are both set: remove one of them" -}}
+{{- end -}}
+{{- end -}}
+
+{{- define "proglog.guardArchive" -}}
+{{- $archive := default dict .Values.archive -}}
+{{- $hasRole := eq (default "env" $archive.credentials) "aws" -}}
+{{- if not $archive.location -}}
+{{- if or $hasRole $archive.existingSecret $archive.endpoint $archive.region $archive.interval $archive.retention -}}
+{{- fail "archive.location is missing, so the other values of archive have no effect: set it to s3://bucket/prefix, or remove them" -}}
+{{- end -}}
+{{- else if and $hasRole $archive.existingSecret -}}
+{{- fail "archive.existingSecret is set, and its keys would replace the role of archive.credentials aws: remove one of them" -}}
+{{- else if not (or $hasRole $archive.existingSecret) -}}
+{{- fail "archive.existingSecret is missing: set it to a Secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or set archive.credentials=aws to use a role" -}}
 {{- end -}}
 {{- end -}}
 

@@ -95,6 +95,27 @@
 - name: PROGLOG_ACL_POLICY_FILE
   value: /etc/proglog/acl/policy.csv
 {{- end }}
+{{- /* With --reuse-values, an upgrade may lack the whole section. */}}
+{{- $archive := default dict .Values.archive }}
+{{- with $archive.location }}
+- name: PROGLOG_ARCHIVE
+  value: {{ . | quote }}
+{{- range $key := list "interval" "retention" "endpoint" "region" "credentials" }}
+{{- with get $archive $key }}
+- name: PROGLOG_ARCHIVE_{{ upper $key }}
+  value: {{ . | quote }}
+{{- end }}
+{{- end }}
+{{- with $secret := $archive.existingSecret }}
+{{- range list "AWS_ACCESS_KEY_ID" "AWS_SECRET_ACCESS_KEY" }}
+- name: {{ . }}
+  valueFrom:
+    secretKeyRef:
+      name: {{ $secret | quote }}
+      key: {{ . }}
+{{- end }}
+{{- end }}
+{{- end }}
 - name: NODE_OPTIONS
   value: --max-old-space-size-percentage={{ .Values.heapPercent }}
 # DNS and the disk share these threads. With the default of four, slow name resolution would delay fsyncs.
