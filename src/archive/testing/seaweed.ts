@@ -97,12 +97,17 @@ async function automaticPort(): Promise<number> {
   return port;
 }
 
-/** Creates the bucket. The S3 port answers before a volume can take an object. */
+/**
+ * Creates the bucket. The S3 port answers before a volume can take an object, and the first
+ * conditional write waits some seconds more, for the server's locks.
+ */
 async function isWritable(bucketUrl: string): Promise<boolean> {
   const client = new AwsClient({ ...KEYS, service: "s3", region: "us-east-1", retries: 0 });
   const succeeds = async (method: string, path: string, body?: string): Promise<boolean> => {
     const signal = AbortSignal.timeout(READY_MS_MAX);
-    const answer = await client.fetch(bucketUrl + path, { method, body: body ?? null, signal });
+    const headers = body === undefined ? {} : { "if-none-match": "*" };
+    const request = { method, headers, body: body ?? null, signal };
+    const answer = await client.fetch(bucketUrl + path, request);
     await answer.arrayBuffer();
     return answer.ok;
   };
