@@ -37,6 +37,7 @@ interface Place {
   bindAddr: string;
   server: AgentProcess | undefined;
   main: string | undefined;
+  flags: readonly string[];
 }
 
 const LOOPBACK: NetworkHost = { address: "127.0.0.1", under: [] };
@@ -80,7 +81,7 @@ export class ClusterProcesses implements AsyncDisposable {
       const host = network === undefined ? LOOPBACK : (network.hosts[at] ?? assert.fail());
       const [port, bindAddr] = [OWN_PORT, `${host.address}:${OWN_GOSSIP_PORT}`];
       const dataDir = join(folder, name);
-      const own = { name, dataDir, host, main };
+      const own = { name, dataDir, host, main, flags: [] };
       cluster.#places.push({ ...own, port, kafkaPort: 0, bindAddr, server: undefined });
     }
     if (network === undefined) await cluster.move();
@@ -134,9 +135,9 @@ export class ClusterProcesses implements AsyncDisposable {
     }
   }
 
-  /** Sets the command line with which a server starts from now on. Default: that of this checkout. */
-  install(at: number, main?: string): void {
-    this.#place(at).main = main;
+  /** Sets the command line with which a server starts from now on, and its own flags. Default: that of this checkout. */
+  install(at: number, main?: string, flags: readonly string[] = []): void {
+    Object.assign(this.#place(at), { main, flags });
   }
 
   /** Starts or restarts a server, and waits until it is ready. */
@@ -146,7 +147,7 @@ export class ClusterProcesses implements AsyncDisposable {
     const { name, dataDir, port, kafkaPort, bindAddr, host, main } = place;
     const { under } = host;
     const join = ["--start-join-addrs", seeds.join(",")];
-    const flags = [...this.#flags, "--node-name", name, ...join];
+    const flags = [...this.#flags, ...place.flags, "--node-name", name, ...join];
     if (this.#hasKafka) flags.push("--kafka-port", `${kafkaPort}`);
     if (!this.#isMade) flags.push("--bootstrap");
     const front = this.#fronts[at];
