@@ -42,6 +42,9 @@ export type RowName =
   | "cluster-length"
   | "cluster-catch-up"
   | "cluster-tails"
+  | "backup"
+  | "archive-appends"
+  | "archive-memory"
   | "start"
   | "deployed";
 
@@ -211,6 +214,21 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "the leader's event loop while 10,000 streams follow the log there",
     load: () => import("./cluster/cluster-tails.ts"),
     minutesMax: 3,
+  },
+  backup: {
+    title: "backup and restore, against copying the files with SHA-256",
+    load: () => import("./archive/backup.ts"),
+    minutesMax: 8,
+  },
+  "archive-appends": {
+    title: "appends with an archive and with a store that hangs; the lag of the archive",
+    load: () => import("./archive/archive-appends.ts"),
+    minutesMax: 8,
+  },
+  "archive-memory": {
+    title: "memory of backup, restore and server; with --full, 10 GB against 1 GB",
+    load: () => import("./archive/archive-memory.ts"),
+    minutesMax: 25,
   },
   start: {
     title: "the start of a server and imports, against release 0.2.0; the size of the package",

@@ -1,0 +1,113 @@
+/** What the rows about archives share: a bucket at some distance, and the command line. */
+import { spawn, spawnSync } from "node:child_process";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { env, execPath } from "node:process";
+import { setTimeout as sleep } from "node:timers/promises";
+import { launchSeaweed } from "../../../src/archive/testing/seaweed.ts";
+import type { Seaweed } from "../../../src/archive/testing/seaweed.ts";
+import { ClusterClient, connect } from "../../../src/client/index.ts";
+import { Child } from "../../processes/child.ts";
+import { mainOf } from "../../support/agent-program.ts";
+import { cpuSeconds } from "../../support/processes.ts";
+import { skipped } from "../../support/result.ts";
+import type { RowResult } from "../../support/result.ts";
+import { VALUE_POOL } from "../../support/values.ts";
+
+const DELAY_MS = 30;
+const VOLUMES_MAX = 128;
+const LOOK_MS = 20;
+const FILL_VALUE = Buffer.concat(VALUE_POOL.slice(0, 10));
+
+export const BUCKET_NOTE: string = `SeaweedFS on this machine, behind a proxy that adds ${DELAY_MS} ms to each request`;
+
+/** The result of a row if SeaweedFS is not installed; undefined if it is. */
+export function withoutSeaweed(row: string): RowResult[] | undefined {
+  if (spawnSync("weed", ["version"]).error === undefined) return undefined;
+  return [skipped({ row, unit: "-" }, "-", "the program weed (SeaweedFS) is not installed")];
+}
+
+/** Processes that start after it use this bucket's server, through the variables of AWS. */
+export class Bucket implements AsyncDisposable {
+  readonly endpoint: string;
+  readonly seaweed: Seaweed;
+  readonly #front: Child;
+
+  private constructor(seaweed: Seaweed, front: Child, endpoint: string) {
+    this.seaweed = seaweed;
+    this.#front = front;
+    this.endpoint = endpoint;
+  }
+
+  static async start(): Promise<Bucket> {
+    const seaweed = await launchSeaweed({ volumesMax: VOLUMES_MAX });
+    const front = await Child.start("store-front-process", [seaweed.endpoint, String(DELAY_MS)]);
+    const endpoint = (await front.call("endpoint")) as string;
+    Object.assign(env, seaweed.env, { AWS_ENDPOINT_URL_S3: endpoint });
+    return new Bucket(seaweed, front, endpoint);
+  }
+
+  location(prefix: string): string {
+    return `s3://${this.seaweed.bucket}/${prefix}`;
+  }
+
+  /** Of the S3 server and the proxy. */
+  get cpuSeconds(): number {
+    return cpuSeconds(this.seaweed.pid) + this.#front.cpuSeconds;
+  }
+
+  /** No request gets an answer during the work. */
+  async hanging<T>(work: () => Promise<T>): Promise<T> {
+    await this.#front.call("hang");
+    const result = await work();
+    await this.#front.call("answer");
+    return result;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.#front[Symbol.asyncDispose]();
+    await this.seaweed.stop();
+  }
+}
+
+/** Appends records of 1,000 bytes. */
+export async function fill(address: string, bytes: number): Promise<void> {
+  await using client = connect(address);
+  await using producer = client.producer();
+  for (let sent = 0; sent < bytes; sent += FILL_VALUE.length) {
+    await producer.send({ value: FILL_VALUE });
+  }
+  await producer.flush();
+}
+
+/** Resolves when the archive has all committed entries. The row's time limit ends the wait. */
+export async function untilArchived(address: string): Promise<void> {
+  await using operator = new ClusterClient(address);
+  for (;;) {
+    const { archive, commitIndex } = await operator.ask("GetStatus", {});
+    if (archive === undefined || archive.archivedIndex >= commitIndex) return;
+    if (archive.state === "stopped") throw new Error(`the archive stopped: ${archive.problem}`);
+    await sleep(LOOK_MS);
+  }
+}
+
+/** The highest resident memory of a process so far, in MB; 0 if it has ended. */
+export function peakMB(pid: number): number {
+  try {
+    const status = readFileSync(`/proc/${pid}/status`, "latin1");
+    return (Number(/^VmHWM:\s+(\d+) kB$/m.exec(status)?.[1] ?? 0) * 1024) / 1e6;
+  } catch {
+    return 0;
+  }
+}
+
+/** Runs the command line, and returns its peak memory in MB. */
+export async function proglog(...args: readonly string[]): Promise<number> {
+  const child = spawn(execPath, [mainOf(), ...args], { stdio: ["ignore", "ignore", "pipe"] });
+  let [said, peak] = ["", 0];
+  child.stderr.setEncoding("utf8").on("data", (text: string) => (said += text));
+  const timer = setInterval(() => (peak = Math.max(peak, peakMB(child.pid ?? 0))), LOOK_MS);
+  const [code] = (await once(child, "close").finally(() => clearInterval(timer))) as [number];
+  if (code !== 0) throw new Error(`proglog ${args.join(" ")} failed: ${said}`);
+  return peak;
+}
