@@ -100,7 +100,9 @@ describe("a pack", () => {
     await (await server.follow(program)).clean();
     program.newTerm();
     // The removal may be committed on another server only.
-    const barrier = async (): Promise<void> => void (await server.follow(program));
+    const barrier = async (): Promise<void> => {
+      await server.follow(program);
+    };
     const store = new MemoryStore();
     const row = await put(store, await server.source({ barrier }).pack(10, 20));
     assert.equal(row.needs, program.lastIndex);

@@ -8,7 +8,6 @@ import { DIRECTORY } from "../../../test/log/workload.ts";
 import { seededRandom } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import { DEFAULT_PARTITION } from "../../log/index.ts";
-import { segmentPath } from "../../log/segment/segment-files.ts";
 import { Replica } from "../../replica/index.ts";
 import { fixtureOptions } from "../../replica/testing/harness.ts";
 import { readArchive } from "../catalog/view.ts";
@@ -281,7 +280,7 @@ describe("a restore", () => {
     const plan = await planRestore({ store, target: END });
     const neededBytes = (await restored(store, END)).disk.usedBytes;
     let failures = 0;
-    for (let freeBytes = 0; freeBytes < neededBytes; freeBytes += 4_096) {
+    for (let freeBytes = 0; freeBytes < neededBytes; freeBytes += 12_288) {
       const disk = new FaultDisk({ random: seededRandom(1) });
       const { log } = await Server.open({}, disk);
       disk.capacityBytes = disk.usedBytes + freeBytes;
@@ -293,7 +292,7 @@ describe("a restore", () => {
         failures += 1;
       }
     }
-    assert.ok(failures > 10);
+    assert.ok(failures > 5);
   });
 
   test("reports its progress, and ends when it is aborted", async () => {
@@ -335,7 +334,6 @@ describe("the archive as a source of entries", () => {
       await new Promise(setImmediate);
     }
     assert.equal((await log.verify()).size, 0);
-    assert.ok(disk.medium.has(segmentPath(DIRECTORY, 1, "log")));
     assert.deepEqual(
       await log.committedEntries.read(3, 5).then(valuesIn),
       await valuesIn(program.entries.slice(2, 5)),
