@@ -37,3 +37,24 @@ export const readersShown = 2;
 /** A follower is shown as absent after this silence, and as behind with so many missing entries. */
 export const silentMsMax = 2_000;
 export const behindEntriesMax = 10_000;
+
+/** The interval of the live list, and the rows that it keeps. A list that a person extends keeps more. */
+export const tailPollMs = 1_000;
+export const liveRows = 150;
+export const recordRowsMax = 1_000;
+/** The newer records above the one to which a person has jumped. */
+export const contextRows = 3;
+/** The part of a record that a row loads, that it shows, and that it shows before a match. */
+export const rowBytes = 4_096;
+export const rowChars = 180;
+export const rowLeadChars = 24;
+/** The matches that are marked in one text. */
+export const marksMax = 500;
+/** What an opened record shows at first. Each click on "more" adds a multiple of it. */
+export const textChars = 4_000;
+export const hexBytes = 1_024;
+export const jsonLines = 60;
+export const jsonTextChars = 400;
+export const partGrowth = 8;
+/** Each open level of JSON reads its text once more. */
+export const jsonOpenDepthMax = 16;

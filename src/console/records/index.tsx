@@ -1,7 +1,13 @@
+/** The records of one topic: live, around an offset or a time, or those that a search finds. */
+import "./records.css";
 import type { VNode } from "preact";
-import type { ClientPermissions } from "../../base/index.ts";
-import type { TopicInfo } from "../../browser/index.ts";
-import { plural } from "../kit/index.ts";
+import { useState } from "preact/hooks";
+import type { ClientPermissions, SearchField, TopicInfo } from "../../browser/index.ts";
+import { Button, SearchBox } from "../kit/index.ts";
+import { useRoute } from "../state/router.ts";
+import { AppendDialog, JumpDialog, PartitionSelect } from "./dialogs.tsx";
+import { FeedCard } from "./feed-card.tsx";
+import { hrefOfView, showView, type View, viewOf } from "./view.ts";
 
 export interface RecordsProps {
   /** Loaded again every two seconds. */
@@ -9,8 +15,79 @@ export interface RecordsProps {
   readonly may: ClientPermissions["topics"][number];
 }
 
-/** The records of one topic, below the header and the tabs of its page. */
-export function Records({ topic }: RecordsProps): VNode {
-  const count = topic.partitions.reduce((sum, { lowest, next }) => sum + next - lowest, 0);
-  return <p>{plural(count, "record")}</p>;
+export function Records({ topic, may }: RecordsProps): VNode {
+  const view = viewOf(useRoute().query);
+  const [dialog, open] = useState<"jump" | "append">();
+  const close = (): void => open(undefined);
+  const refine = (changes: Partial<View>): void =>
+    showView(topic.name, { ...view, ...changes }, true);
+  const [starts, setStarts] = useState(0);
+  const showNewest = (): void => {
+    showView(topic.name, { ...view, anchor: undefined }, view.anchor === undefined);
+    setStarts(starts + 1);
+  };
+  // An offset means nothing in another partition, and a search should not begin at a linked record.
+  const anchor = view.anchor instanceof Date ? view.anchor : undefined;
+  return (
+    <>
+      <div class="toolbar records-toolbar">
+        <div class="records-search" role="search">
+          <SearchBox
+            label="Search records"
+            value={view.text}
+            onChange={(text) => refine({ text, anchor })}
+          />
+          <select
+            aria-label="Where to search"
+            value={view.field ?? ""}
+            onChange={(event) =>
+              refine({ field: (event.currentTarget.value || undefined) as SearchField | undefined })
+            }
+          >
+            <option value="">Anywhere</option>
+            <option value="key">In keys</option>
+            <option value="value">In values</option>
+            <option value="headers">In headers</option>
+          </select>
+          <button
+            type="button"
+            class="button square match-case"
+            aria-label="Aa: match case"
+            title="Match case"
+            aria-pressed={view.matchesCase}
+            onClick={() => refine({ matchesCase: !view.matchesCase })}
+          >
+            Aa
+          </button>
+        </div>
+        <span class="spacer not-on-phone" />
+        {topic.partitions.length > 1 && (
+          <PartitionSelect
+            control={{ "aria-label": "Partition to show" }}
+            count={topic.partitions.length}
+            none="All partitions"
+            value={view.partition}
+            onChange={(partition) => refine({ partition, anchor })}
+          />
+        )}
+        <Button icon="clock" onClick={() => open("jump")}>
+          Jump to
+        </Button>
+        {may.produce && (
+          <Button kind="primary" icon="plus" onClick={() => open("append")}>
+            Append
+          </Button>
+        )}
+      </div>
+      <FeedCard
+        key={`${starts} ${hrefOfView(topic.name, view)}`}
+        onNewest={showNewest}
+        topic={topic}
+        view={view}
+        mayProduce={may.produce}
+      />
+      {dialog === "jump" && <JumpDialog topic={topic} view={view} onClose={close} />}
+      {dialog === "append" && <AppendDialog topic={topic} view={view} onClose={close} />}
+    </>
+  );
 }

@@ -7,6 +7,7 @@ import { root } from "../../support/root.ts";
 import { accessTests } from "./access.ts";
 import { groupTests } from "./groups.ts";
 import { overviewTests } from "./overview.ts";
+import { recordTests } from "./records.ts";
 import { closeBrowser, needsBrowser } from "./rig.ts";
 import { topicTests } from "./topics.ts";
 
@@ -23,6 +24,7 @@ describe("the console", { ...needsBrowser, concurrency: 3 }, () => {
   after(closeBrowser);
   overviewTests();
   topicTests();
+  recordTests();
   groupTests();
   accessTests();
 });

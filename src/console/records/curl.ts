@@ -1,0 +1,49 @@
+import { printableField } from "../../base/index.ts";
+import type { HttpRecord } from "../../browser/index.ts";
+import { exactText } from "./content.ts";
+
+const BASE64_CHUNK_BYTES = 8_192;
+
+/**
+ * A command that appends the record. Its content is one line of JSON in a quoted here-document: the shell
+ * interprets nothing in it, and it can be longer than an argument. Characters that a terminal would
+ * interpret are escapes of JSON.
+ */
+export function curlOf(
+  { key, value, headers }: Pick<HttpRecord, "key" | "value" | "headers">,
+  { origin, topic, partition }: { origin: string; topic: string; partition: number | "all" },
+): string {
+  const body = JSON.stringify({
+    ...(key === null ? {} : fieldOf("key", key)),
+    ...fieldOf("value", value),
+    ...(headers.length === 0
+      ? {}
+      : { headers: headers.map((each) => ({ key: each.key, ...fieldOf("value", each.value) })) }),
+  });
+  const url = `${origin}/v1/records?topic=${topic}&partition=${partition}`;
+  return [
+    `curl '${url.replaceAll("'", "%27")}' \\`,
+    ...(origin.startsWith("https:")
+      ? ["  --cacert ca.pem --cert client.pem --key client-key.pem \\"]
+      : []),
+    "  -H 'content-type: application/json' --data-binary @- <<'JSON'",
+    printableField(body),
+    "JSON",
+    "",
+  ].join("\n");
+}
+
+function fieldOf(name: string, bytes: Uint8Array | null): Record<string, string | null> {
+  if (bytes === null) return { [name]: null };
+  const text = exactText(bytes);
+  // With many escapes, a large record would be above the limit for a request.
+  const escapedChars = printableField(JSON.stringify(text ?? "")).length - (text?.length ?? 0);
+  const isPlain =
+    text !== undefined && escapedChars <= Math.max(BASE64_CHUNK_BYTES, bytes.length / 3);
+  if (isPlain) return { [name]: text };
+  let binary = "";
+  for (let at = 0; at < bytes.length; at += BASE64_CHUNK_BYTES) {
+    binary += String.fromCharCode(...bytes.subarray(at, at + BASE64_CHUNK_BYTES));
+  }
+  return { [`${name}_base64`]: btoa(binary) };
+}

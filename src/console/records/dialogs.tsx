@@ -1,0 +1,283 @@
+/** The forms that append a record, and that jump to an offset or a time. */
+import type { VNode } from "preact";
+import { useMemo, useState } from "preact/hooks";
+import type { TopicInfo } from "../../browser/index.ts";
+import {
+  Button,
+  CopyButton,
+  Field,
+  formatCount,
+  formatTime,
+  FormDialog,
+  Segmented,
+  toast,
+} from "../kit/index.ts";
+import { log } from "../state/server.ts";
+import { curlOf } from "./curl.ts";
+import { rootOf } from "./json.ts";
+import { showView, type View } from "./view.ts";
+
+const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: false } as const;
+
+interface PartitionSelectProps {
+  readonly count: number;
+  readonly value: number | undefined;
+  /** The text of the choice without a number; without it, there is none. */
+  readonly none?: string;
+  readonly onChange: (partition: number | undefined) => void;
+  /** The attributes that give it a name. */
+  readonly control: object;
+}
+
+export function PartitionSelect({
+  count,
+  value,
+  none,
+  onChange,
+  control,
+}: PartitionSelectProps): VNode {
+  const options = useMemo(
+    () => Array.from({ length: count }, (_, at) => <option value={at}>Partition {at}</option>),
+    [count],
+  );
+  return (
+    <select
+      {...control}
+      value={value ?? ""}
+      onChange={({ currentTarget }) =>
+        onChange(currentTarget.value === "" ? undefined : Number(currentTarget.value))
+      }
+    >
+      {none !== undefined && <option value="">{none}</option>}
+      {options}
+    </select>
+  );
+}
+
+interface DialogProps {
+  readonly topic: TopicInfo;
+  readonly view: View;
+  readonly onClose: () => void;
+}
+
+export function JumpDialog({ topic, view, onClose }: DialogProps): VNode {
+  const [kind, setKind] = useState<"offset" | "time">(
+    view.anchor instanceof Date ? "time" : "offset",
+  );
+  const [partition = 0, setPartition] = useState(view.partition);
+  const [offset, setOffset] = useState("");
+  const [time, setTime] = useState(() =>
+    formatTime(view.anchor instanceof Date ? view.anchor.getTime() : Date.now()).replace(" ", "T"),
+  );
+  const { lowest = 0, next = 0 } = topic.partitions[partition] ?? {};
+  // The page shows offsets with commas, and people copy them.
+  const digits = offset.replace(/[,\s]/g, "");
+  const anchor =
+    kind === "time" ? new Date(time) : /^\d{1,15}$/.test(digits) ? Number(digits) : NaN;
+  const isValid = !Number.isNaN(Number(anchor));
+  const jump = (): Promise<void> => {
+    showView(
+      topic.name,
+      kind === "time" ? { ...view, anchor } : { ...view, anchor, partition, text: "" },
+    );
+    return Promise.resolve();
+  };
+  const range =
+    next > lowest
+      ? `From ${formatCount(lowest)} to ${formatCount(next - 1)}.`
+      : "This partition has no records.";
+  return (
+    <FormDialog
+      title="Jump to a record"
+      action="Jump"
+      canSubmit={isValid}
+      onSubmit={jump}
+      onClose={onClose}
+    >
+      <Segmented
+        label="Jump to"
+        options={{ offset: "Offset", time: "Time" }}
+        value={kind}
+        onChange={setKind}
+      />
+      {kind === "time" ? (
+        <Field label="Time" hint="When the record was appended, in the time zone of this browser.">
+          {(control) => (
+            <input
+              {...control}
+              type="datetime-local"
+              step={1}
+              value={time}
+              onInput={(event) => setTime(event.currentTarget.value)}
+            />
+          )}
+        </Field>
+      ) : (
+        <div class="field-pair">
+          <Field label="Partition">
+            {(control) => (
+              <PartitionSelect
+                control={control}
+                count={topic.partitions.length}
+                value={partition}
+                onChange={setPartition}
+              />
+            )}
+          </Field>
+          <Field
+            label="Offset"
+            hint={range}
+            problem={isValid || digits === "" ? undefined : "An offset is a whole number."}
+          >
+            {(control) => (
+              <input
+                {...control}
+                {...VERBATIM}
+                autofocus
+                inputMode="numeric"
+                value={offset}
+                onInput={(event) => setOffset(event.currentTarget.value)}
+              />
+            )}
+          </Field>
+        </div>
+      )}
+    </FormDialog>
+  );
+}
+
+interface TypedHeader {
+  readonly id: number;
+  readonly key: string;
+  readonly value: string;
+}
+
+export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
+  const [partition, setPartition] = useState(view.partition);
+  const [key, setKey] = useState("");
+  const [value, setValue] = useState("");
+  const [headers, setHeaders] = useState<readonly TypedHeader[]>([]);
+  const recordOf = (): Parameters<typeof curlOf>[0] => {
+    const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
+    return {
+      key: key === "" ? null : bytes(key),
+      value: bytes(value),
+      headers: headers
+        .filter((each) => each.key + each.value !== "")
+        .map((each) => ({ key: each.key, value: bytes(each.value) })),
+    };
+  };
+  const append = async (signal: AbortSignal): Promise<void> => {
+    const place =
+      partition === undefined
+        ? await log.topic(topic.name, { partition: "all" }).produce(recordOf(), { signal })
+        : {
+            partition,
+            ...(await log.topic(topic.name, { partition }).produce(recordOf(), { signal })),
+          };
+    toast(`Appended to partition ${place.partition} at offset ${formatCount(place.offset)}.`);
+  };
+  const curl = (): string =>
+    curlOf(recordOf(), {
+      origin: location.origin,
+      topic: topic.name,
+      partition: partition ?? "all",
+    });
+  const headerInput = (
+    header: TypedHeader,
+    at: number,
+    part: "key" | "value",
+    title: string,
+  ): VNode => (
+    <input
+      {...VERBATIM}
+      class="mono"
+      aria-label={`${title} of header ${at + 1}`}
+      placeholder={title}
+      value={header[part]}
+      onInput={(event) =>
+        setHeaders(headers.with(at, { ...header, [part]: event.currentTarget.value }))
+      }
+    />
+  );
+  return (
+    <FormDialog
+      title={`Append to ${topic.name}`}
+      action="Append"
+      onSubmit={append}
+      onClose={onClose}
+    >
+      <div class="field-pair">
+        <Field label="Key">
+          {(control) => (
+            <input
+              {...control}
+              {...VERBATIM}
+              class="mono"
+              placeholder="None"
+              value={key}
+              onInput={(event) => setKey(event.currentTarget.value)}
+            />
+          )}
+        </Field>
+        <Field label="Partition">
+          {(control) => (
+            <PartitionSelect
+              control={control}
+              count={topic.partitions.length}
+              none="Chosen by the key"
+              value={partition}
+              onChange={setPartition}
+            />
+          )}
+        </Field>
+      </div>
+      <Field label="Value" hint={jsonHintOf(value)}>
+        {(control) => (
+          <textarea
+            {...control}
+            {...VERBATIM}
+            class="mono"
+            rows={7}
+            value={value}
+            onInput={(event) => setValue(event.currentTarget.value)}
+          />
+        )}
+      </Field>
+      {headers.map((header, at) => (
+        <div class="header-inputs" key={header.id}>
+          {headerInput(header, at, "key", "Name")}
+          {headerInput(header, at, "value", "Value")}
+          <Button
+            kind="quiet"
+            icon="close"
+            label={`Remove header ${at + 1}`}
+            onClick={() => setHeaders(headers.toSpliced(at, 1))}
+          />
+        </div>
+      ))}
+      <div class="toolbar">
+        <Button
+          small
+          icon="plus"
+          onClick={() =>
+            setHeaders([...headers, { id: (headers.at(-1)?.id ?? 0) + 1, key: "", value: "" }])
+          }
+        >
+          Add header
+        </Button>
+        <span class="spacer" />
+        <CopyButton icon="terminal" text={curl}>
+          Copy as curl
+        </CopyButton>
+      </div>
+    </FormDialog>
+  );
+}
+
+function jsonHintOf(value: string): string {
+  if (!/^\s*[{[]/.test(value)) return "Text or JSON. It is stored as you type it.";
+  return rootOf(value)
+    ? "This is valid JSON."
+    : "This is not valid JSON. It can be appended as text.";
+}

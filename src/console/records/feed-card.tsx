@@ -1,0 +1,327 @@
+/** The list of one view, with the bar that says what it shows. */
+import type { VNode } from "preact";
+import { useEffect, useState } from "preact/hooks";
+import { SEARCH_FIELDS } from "../../base/index.ts";
+import type { TopicInfo } from "../../browser/index.ts";
+import {
+  Badge,
+  Button,
+  Empty,
+  formatCount,
+  formatTime,
+  Notice,
+  plural,
+  Problem,
+  Skeleton,
+  Snippets,
+} from "../kit/index.ts";
+import * as limits from "../limits.ts";
+import { appendExamples } from "../state/examples.ts";
+import { usePoll } from "../state/poll.ts";
+import { isReachable, log } from "../state/server.ts";
+import { useStore } from "../state/store.ts";
+import type { Filter } from "./content.ts";
+import { Feed, type FeedState, type Gap, idOf, type Item } from "./feed.ts";
+import { ColumnTitles, RecordRow } from "./record-list.tsx";
+import type { View } from "./view.ts";
+
+interface FeedCardProps {
+  readonly topic: TopicInfo;
+  /** It never changes: another view gets another card. */
+  readonly view: View;
+  readonly mayProduce: boolean;
+  /** Replaces the card by one with the newest records. */
+  readonly onNewest: () => void;
+}
+
+function open(
+  topic: string,
+  view: View,
+): { readonly feed: Feed; readonly filter: Filter | undefined } {
+  const { partition, text, field, matchesCase, anchor } = view;
+  const filter = { text, ignoreCase: !matchesCase, fields: field ? [field] : SEARCH_FIELDS };
+  const source =
+    partition === undefined
+      ? log.topic(topic, { partition: "all" })
+      : log.topic(topic, { partition });
+  const feed = new Feed({ source, firstPartition: partition ?? 0, filter, anchor });
+  return { feed, filter: text === "" ? undefined : filter };
+}
+
+export function FeedCard({ topic, view, mayProduce, onNewest }: FeedCardProps): VNode {
+  const [{ feed, filter }] = useState(() => open(topic.name, view));
+  const state = useStore(feed.state);
+  const { items, head, loading } = state;
+  const { anchor, partition = 0 } = view;
+  const linkedId = typeof anchor === "number" ? idOf({ partition, offset: anchor }) : undefined;
+  const [opened, setOpened] = useState<readonly string[]>(linkedId === undefined ? [] : [linkedId]);
+  const [isLive, setLive] = useState(anchor === undefined);
+  useEffect(() => {
+    void feed.start();
+    return () => feed.stop();
+  }, []);
+  const follows = isLive && loading === undefined && head !== undefined;
+  const polled = usePoll(
+    follows ? "new records" : undefined,
+    (signal) => feed.follow(signal),
+    limits.tailPollMs,
+  );
+  const error = state.error ?? polled.error;
+  const count = items.filter(({ kind }) => kind === "record").length;
+  const isComplete = !items.some(isGap);
+  const isStarting = loading !== undefined && count === 0 && state.searched === 0;
+  const isMissing =
+    loading === undefined &&
+    !error &&
+    !filter &&
+    linkedId !== undefined &&
+    state.searched + Number(isComplete) > 0 &&
+    !state.hasDropped &&
+    !items.some(({ id }) => id === linkedId);
+  const toggle = (id: string): void =>
+    setOpened(opened.includes(id) ? opened.filter((each) => each !== id) : [...opened, id]);
+  const row = (item: Item): VNode => {
+    const { id } = item;
+    if (item.kind === "record") {
+      return (
+        <RecordRow
+          key={id}
+          record={item.record}
+          filter={filter}
+          isOpen={opened.includes(id)}
+          onToggle={() => toggle(id)}
+        />
+      );
+    }
+    if (item.kind === "time") {
+      return (
+        <li key={id} class="records-time">
+          Jumped to {formatTime(item.at.getTime())}
+        </li>
+      );
+    }
+    return (
+      <GapRow
+        key={id}
+        gap={item}
+        feed={feed}
+        isLoading={loading === id}
+        isSearch={filter !== undefined}
+      />
+    );
+  };
+  // Rows must not move away while a person points at them, reads them, or tabs through them.
+  const hold = (): void => setLive(false);
+  return (
+    <>
+      <Problem error={error} />
+      {isMissing && (
+        <Notice tone="warning">
+          Partition {partition} has no record at offset {formatCount(Number(anchor))}. It was
+          deleted, or is not appended yet.
+        </Notice>
+      )}
+      <section class="card records" aria-label="Records">
+        <StatusBar
+          topic={topic}
+          view={view}
+          feed={feed}
+          state={state}
+          count={count}
+          isLive={isLive}
+          setLive={setLive}
+          onNewest={onNewest}
+        />
+        {count === 0 && isComplete ? (
+          <Nothing topic={topic} view={view} mayProduce={mayProduce} />
+        ) : (
+          <>
+            <ColumnTitles />
+            <ol
+              class="record-list"
+              aria-label="Records, newest first"
+              aria-busy={isStarting}
+              onPointerDown={({ pointerType }) => pointerType === "mouse" && hold()}
+              onClick={hold}
+              onFocusIn={hold}
+            >
+              {isStarting
+                ? [0, 1, 2].map((at) => (
+                    <li key={at} class="records-gap loading">
+                      <Skeleton />
+                    </li>
+                  ))
+                : items.map(row)}
+            </ol>
+          </>
+        )}
+      </section>
+    </>
+  );
+}
+
+function isGap(item: Item): item is Gap {
+  return item.kind !== "record" && item.kind !== "time";
+}
+
+function modeOf(
+  { items, head, loading }: FeedState,
+  now: { readonly isSearching: boolean; readonly isUp: boolean; readonly isLive: boolean },
+): string {
+  if (!now.isUp) return "Offline";
+  if (now.isSearching) return "Searching";
+  if (items[0]?.kind === "newer") return "History";
+  if (head === undefined && loading === undefined) return "Stopped";
+  return now.isLive ? "Live" : "Paused";
+}
+
+interface StatusBarProps extends Omit<FeedCardProps, "mayProduce"> {
+  readonly feed: Feed;
+  readonly state: FeedState;
+  readonly count: number;
+  readonly isLive: boolean;
+  readonly setLive: (isLive: boolean) => void;
+}
+
+function StatusBar({
+  topic,
+  view,
+  feed,
+  state,
+  count,
+  isLive,
+  setLive,
+  onNewest,
+}: StatusBarProps): VNode {
+  const { items, head, loading, searched, skipped, deleted } = state;
+  const isUp = useStore(isReachable);
+  const isSearch = view.text !== "";
+  const isSearching = isSearch && loading !== undefined;
+  const gaps = items.filter(isGap);
+  const total = gaps.reduce((sum, { size = 0 }) => sum + size, searched);
+  const shown =
+    view.partition === undefined
+      ? topic.partitions
+      : topic.partitions.slice(view.partition, view.partition + 1);
+  const arrived = head
+    ? shown.reduce((sum, { next }, at) => sum + Math.max(0, next - (head[at] ?? 0)), 0)
+    : 0;
+  const matches = plural(count, "match", "matches");
+  const isKnown = !state.hasDropped && gaps.every(({ size }) => size !== undefined);
+  const range = gaps.length === 0 ? "all " : isKnown ? `${formatCount(searched)} of ` : "";
+  const notes = [
+    isSearch &&
+      searched > 0 &&
+      (isKnown ? `${matches} in ${range}${plural(total, "record")}` : `${matches} shown`),
+    isLive &&
+      skipped > 0 &&
+      `Showing a sample: ${plural(skipped, "record")} skipped since the last update`,
+    !isLive && arrived > 0 && plural(arrived, "new record"),
+    deleted > 0 && `${formatCount(deleted)} deleted by retention meanwhile`,
+  ].filter(Boolean);
+  const mode = modeOf(state, { isSearching, isUp, isLive });
+  // Figures that change all the time are not announced.
+  const announced =
+    isSearch && !isSearching
+      ? `${mode}. ${count === 0 ? "No matches" : "Matches were found"}.`
+      : mode;
+  return (
+    <div class="records-bar">
+      <Badge dot tone={mode === "Live" ? "good" : isSearching ? "accent" : undefined}>
+        {mode}
+      </Badge>
+      <span class="unseen" role="status">
+        {announced}
+      </span>
+      <p class="muted">{notes.join(" · ") || "Newest first"}</p>
+      {isSearching && <progress aria-label="Records searched" max={total || 1} value={searched} />}
+      {isSearching || head !== undefined || (view.anchor === undefined && isLive) ? (
+        // One button for all three, so that it keeps the focus.
+        <Button
+          small
+          icon={isSearching ? "stop" : isLive ? "pause" : "play"}
+          onClick={() => {
+            if (isSearching) feed.stop();
+            setLive(!isSearching && !isLive);
+          }}
+        >
+          {isSearching ? "Stop" : isLive ? "Pause" : "Resume"}
+        </Button>
+      ) : (
+        <Button small icon="play" onClick={onNewest}>
+          Show newest
+        </Button>
+      )}
+    </div>
+  );
+}
+
+function GapRow(props: {
+  readonly gap: Gap;
+  readonly feed: Feed;
+  readonly isLoading: boolean;
+  readonly isSearch: boolean;
+}): VNode {
+  const {
+    gap: { kind, id, size },
+    feed,
+    isLoading,
+    isSearch,
+  } = props;
+  const side = kind === "skipped" ? "" : `${kind} `;
+  const what = size === undefined ? undefined : plural(size, `${side}record`);
+  const note =
+    what && (isSearch ? `${what} not searched` : kind === "skipped" ? `${what} skipped` : what);
+  const action = isSearch
+    ? "Continue the search"
+    : kind === "skipped"
+      ? "Show them"
+      : `Show ${kind}`;
+  return (
+    <li class={`records-gap ${kind}`}>
+      <span class="muted">{note}</span>
+      <Button
+        small
+        kind={kind === "skipped" ? "quiet" : undefined}
+        onClick={() => (isLoading ? feed.stop() : void feed.load(id))}
+      >
+        {isLoading && isSearch ? "Stop the search" : action}
+      </Button>
+    </li>
+  );
+}
+
+function Nothing({ topic, view, mayProduce }: Omit<FeedCardProps, "onNewest">): VNode {
+  if (view.text !== "") {
+    const where = view.field === undefined ? "key, value or header" : view.field.replace(/s$/, "");
+    return (
+      <Empty
+        icon="search"
+        title="No matches"
+        text={`No ${where} contains this text. It is taken literally, without patterns.`}
+      />
+    );
+  }
+  if (view.partition !== undefined && topic.partitions.length > 1) {
+    return (
+      <Empty
+        icon="topics"
+        title={`Partition ${view.partition} has no records`}
+        text="The key of a record chooses its partition, so others may have some."
+      />
+    );
+  }
+  return (
+    <Empty
+      icon="topics"
+      title="No records yet"
+      text={
+        mayProduce
+          ? "Append one, and it appears here at once."
+          : "They appear here when a client appends them."
+      }
+    >
+      {mayProduce && <Snippets of={appendExamples(topic.name)} />}
+    </Empty>
+  );
+}

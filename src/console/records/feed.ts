@@ -1,0 +1,235 @@
+/** The records that the page shows, newest first, with the ranges between them that are not loaded. */
+import { ProglogError } from "../../browser/index.ts";
+import type {
+  FoundRecord,
+  HttpLog,
+  SearchBound,
+  SearchOptions,
+  SearchPage,
+} from "../../browser/index.ts";
+import * as limits from "../limits.ts";
+import { Store } from "../state/store.ts";
+
+/** Records that are not loaded. `newer` is above the list, `older` below it, and `skipped` within. */
+export interface Gap {
+  readonly kind: "newer" | "skipped" | "older";
+  readonly id: string;
+  readonly from: SearchBound;
+  readonly to: SearchBound;
+  /** The number of its offsets; undefined if the server has not told it. */
+  readonly size: number | undefined;
+}
+
+export type Item =
+  | Gap
+  | { readonly kind: "record"; readonly id: string; readonly record: FoundRecord }
+  | { readonly kind: "time"; readonly id: string; readonly at: Date };
+
+export interface FeedState {
+  readonly items: readonly Item[];
+  /** The offsets after the first item. Undefined before the first answer, and below a gap. */
+  readonly head: readonly number[] | undefined;
+  /** The id of the gap that is being loaded. */
+  readonly loading: string | undefined;
+  readonly error: ProglogError | undefined;
+  /** Offsets that were searched, and that the last poll has skipped. */
+  readonly searched: number;
+  readonly skipped: number;
+  /** Records that retention has deleted before they were loaded. */
+  readonly deleted: number;
+  /** Rows were dropped at one end, so `searched` covers more than the list. */
+  readonly hasDropped: boolean;
+}
+
+export interface FeedOptions {
+  readonly source: Pick<HttpLog, "search">;
+  /** The partition with which lists of offsets begin. */
+  readonly firstPartition: number;
+  readonly filter: Pick<SearchOptions, "text" | "ignoreCase" | "fields">;
+  /** The list begins around this offset or time. Default: at the newest record. */
+  readonly anchor: number | Date | undefined;
+}
+
+export function idOf({ partition, offset }: { partition: number; offset: number }): string {
+  return `${partition}/${offset}`;
+}
+
+/** Only one request runs at a time: `follow` must not be called while a gap is loaded. */
+export class Feed {
+  readonly state: Store<FeedState>;
+  readonly #options: FeedOptions;
+  #running: AbortController | undefined;
+  #hasAnswer = false;
+  #hasDropped = false;
+  #gaps = 0;
+
+  constructor(options: FeedOptions) {
+    this.#options = options;
+    const { anchor = "end" } = options;
+    const to = typeof anchor === "number" ? anchor + 1 : anchor;
+    const items: Item[] = [{ kind: "older", id: "older", from: "start", to, size: undefined }];
+    if (anchor instanceof Date) items.unshift({ kind: "time", id: "time", at: anchor });
+    const counts = { searched: 0, skipped: 0, deleted: 0, hasDropped: false };
+    this.state = new Store<FeedState>({
+      items,
+      head: undefined,
+      loading: "older",
+      error: undefined,
+      ...counts,
+    });
+  }
+
+  async start(): Promise<void> {
+    if (await this.load("older")) await this.load("newer", limits.contextRows);
+  }
+
+  /** Loads records of a gap, over as many requests as that takes. Resolves with false if it was stopped. */
+  async load(id: string, count: number = limits.pageRows): Promise<boolean> {
+    this.#running?.abort();
+    const { signal } = (this.#running = new AbortController());
+    this.#change({ loading: id, error: undefined });
+    for (let left = count; left > 0 && !signal.aborted;) {
+      const gap = this.state.value.items.find((item): item is Gap => item.id === id);
+      if (gap === undefined) break;
+      try {
+        left -= await this.#loadPage(gap, left, signal);
+      } catch (caught) {
+        if (!(await this.#mayRetry(ProglogError.from(caught, "INTERNAL"), signal))) break;
+      }
+    }
+    if (signal.aborted) return false;
+    this.#change({ loading: undefined });
+    return this.state.value.error === undefined;
+  }
+
+  stop(): void {
+    this.#running?.abort();
+    this.#change({ loading: undefined, error: undefined });
+  }
+
+  /** Adds the newest of the records that have arrived. The others become a gap. */
+  async follow(signal: AbortSignal): Promise<void> {
+    const { head } = this.state.value;
+    if (head === undefined) return;
+    const page = await this.#ask({ from: head, newestFirst: true, limit: limits.pageRows }, signal);
+    const { items, searched, deleted } = this.state.value;
+    const { from, to, remaining: size } = page;
+    const added = page.records.map(itemOf);
+    if (size > 0) added.push({ kind: "skipped", id: `gap ${++this.#gaps}`, from, to, size });
+    this.#change({
+      items:
+        added.length === 0 ? items : this.#withoutOldest([...added, ...items], limits.liveRows),
+      head: page.end,
+      searched: searched + page.searched,
+      skipped: size,
+      deleted: deleted + page.deleted,
+    });
+  }
+
+  /** Resolves with the number of records that it has added. */
+  async #loadPage(gap: Gap, limit: number, signal: AbortSignal): Promise<number> {
+    const newestFirst = gap.kind !== "newer";
+    const page = await this.#ask({ from: gap.from, to: gap.to, newestFirst, limit }, signal);
+    const { from, to, end, remaining: size } = page;
+    const state = this.state.value;
+    // The start is looked up anew, because retention may move it.
+    const rest =
+      size === 0 ? [] : [{ ...gap, from: gap.kind === "older" ? "start" : from, to, size }];
+    const added = [...page.records.map(itemOf), ...(rest as Gap[])];
+    let items = state.items.flatMap((item) =>
+      item !== gap ? [item] : newestFirst ? added : added.toReversed(),
+    );
+    let head = gap.kind === "newer" && size === 0 ? end : state.head;
+    if (!this.#hasAnswer && this.#options.anchor === undefined) head = end;
+    else if (!this.#hasAnswer) items.unshift(newerGap(end));
+    this.#hasAnswer = true;
+    if (items.length > limits.recordRowsMax && gap.kind === "older") {
+      items = this.#withoutNewest(items, head);
+      head = undefined;
+    }
+    this.#change({
+      items: gap.kind === "older" ? items : this.#withoutOldest(items, limits.recordRowsMax),
+      head,
+      error: undefined,
+      searched: state.searched + page.searched,
+      deleted: state.deleted + page.deleted,
+    });
+    return page.records.length;
+  }
+
+  async #ask(range: SearchOptions, signal: AbortSignal): Promise<Page> {
+    const { source, filter } = this.#options;
+    const { value } = await source
+      .search({
+        ...filter,
+        ...range,
+        recordBytesMax: limits.rowBytes,
+        // The page also works while the cluster has no leader.
+        consistency: "stale",
+        signal: AbortSignal.any([signal, AbortSignal.timeout(limits.actionTimeoutMs)]),
+      })
+      .next();
+    signal.throwIfAborted();
+    return value as Page;
+  }
+
+  async #mayRetry(error: ProglogError, signal: AbortSignal): Promise<boolean> {
+    if (signal.aborted) return false;
+    this.#change({ error });
+    if (error.retryable) await new Promise((resolve) => setTimeout(resolve, limits.retryPollMs));
+    return error.retryable;
+  }
+
+  /** Replaces the items after the first `count` by one gap. */
+  #withoutOldest(items: Item[], count: number): Item[] {
+    if (items.length <= count + 1) return items;
+    this.#hasDropped = true;
+    const to: number[] = [];
+    for (const item of items.slice(count)) {
+      for (const [at, offset] of this.#offsetsOf(item, "to"))
+        to[at] = Math.max(to[at] ?? 0, offset);
+    }
+    const older = { kind: "older", id: "older", from: "start", size: undefined } as const;
+    return [
+      ...items.slice(0, count),
+      { ...older, to: Array.from(to, (each?: number) => each ?? 0) },
+    ];
+  }
+
+  /** Replaces the items before the last `limits.recordRowsMax` by one gap. */
+  #withoutNewest(items: Item[], head: readonly number[] = []): Item[] {
+    this.#hasDropped = true;
+    const from = [...head];
+    for (const item of items.slice(0, -limits.recordRowsMax)) {
+      for (const [at, offset] of this.#offsetsOf(item, "from")) {
+        from[at] = Math.min(from[at] ?? Infinity, offset);
+      }
+    }
+    return [newerGap(from), ...items.slice(-limits.recordRowsMax)];
+  }
+
+  /** One end of an item, by the positions of its partitions in a list of offsets. */
+  #offsetsOf(item: Item, side: "from" | "to"): Iterable<readonly [number, number]> {
+    if (item.kind === "time") return [];
+    if (item.kind === "record") {
+      const { partition, offset } = item.record;
+      return [[partition - this.#options.firstPartition, side === "to" ? offset + 1 : offset]];
+    }
+    const bound = item[side];
+    return Array.isArray(bound) ? (bound as number[]).entries() : [];
+  }
+
+  #change(changes: Partial<FeedState>): void {
+    this.state.set({ ...this.state.value, ...changes, hasDropped: this.#hasDropped });
+  }
+}
+
+type Page = SearchPage<FoundRecord>;
+
+function itemOf(record: FoundRecord): Item {
+  return { kind: "record", id: idOf(record), record };
+}
+
+function newerGap(from: readonly number[]): Gap {
+  return { kind: "newer", id: "newer", from, to: "end", size: undefined };
+}

@@ -1,0 +1,113 @@
+import type { VNode } from "preact";
+import { useMemo, useState } from "preact/hooks";
+import { printable } from "../../base/index.ts";
+import { Icon, plural } from "../kit/index.ts";
+import * as limits from "../limits.ts";
+import { colourOf, isContainer, type Member, membersOf } from "./json.ts";
+import { LongText, type Marked, usePart } from "./text.tsx";
+
+interface NodeProps extends Member {
+  readonly of: Marked;
+  readonly depth: number;
+  /** The lines that it may take while a person has not opened it. */
+  readonly lines: number;
+  readonly comma: string;
+}
+
+/** A JSON value. At first, it is open as far as it fits a screen, and down to the first match. */
+export function JsonTree({ of, value }: Pick<NodeProps, "of" | "value">): VNode {
+  return (
+    <Node of={of} name={undefined} value={value} depth={0} lines={limits.jsonLines} comma="" />
+  );
+}
+
+function Node(props: NodeProps): VNode {
+  const { of, value, comma } = props;
+  if (isContainer(of.text, value[0])) return <Container {...props} />;
+  return (
+    <div class="json-line">
+      <Name {...props} />
+      <span class={colourOf(of.text.charAt(value[0]))}>
+        <LongText of={of} range={value} step={limits.jsonTextChars} />
+      </span>
+      {comma}
+    </div>
+  );
+}
+
+function Name({ of, name }: NodeProps): VNode | null {
+  if (name === undefined) return null;
+  return (
+    <>
+      <span class="json-key">
+        <LongText of={of} range={name} step={limits.jsonTextChars} />
+      </span>
+      {": "}
+    </>
+  );
+}
+
+function Container(props: NodeProps): VNode {
+  const { of, name, value, depth, lines, comma } = props;
+  const members = useMemo(() => membersOf(of.text, value), [of.text, value]);
+  const mark = of.marks[0]?.[0] ?? -1;
+  const hasMark = mark >= value[0] && mark < value[1];
+  const [isOpen, setOpen] = useState(
+    depth === 0 || (depth < limits.jsonOpenDepthMax && (hasMark || members.length <= lines)),
+  );
+  const [opening, closing] = [of.text.charAt(value[0]), of.text.charAt(value[1] - 1)];
+  const unit = opening === "{" ? "field" : "item";
+  const focus = hasMark ? members.findIndex((member) => member.value[1] > mark) : 0;
+  const { from, to, before, after } = usePart(members.length, limits.jsonLines, unit, focus);
+  const count = plural(members.length, unit);
+  const title =
+    name && printable(of.text.slice(name[0], Math.min(name[1], name[0] + limits.jsonTextChars)));
+  const shown = isOpen ? members.slice(from, to) : [];
+  const containers = shown.filter((member) => isContainer(of.text, member.value[0])).length;
+  const isEmpty = members.length === 0;
+  return (
+    <>
+      <div class="json-line">
+        {!isEmpty && (
+          <button
+            type="button"
+            class="json-fold"
+            aria-expanded={isOpen}
+            aria-label={title === undefined ? count : `${title}, ${count}`}
+            onClick={() => setOpen(!isOpen)}
+          >
+            <Icon name="right" />
+          </button>
+        )}
+        <Name {...props} />
+        {opening}
+        {!isOpen && !isEmpty && (
+          // The button before it does the same for the keyboard.
+          <span class="json-count" onClick={() => setOpen(true)}>
+            {count}
+          </span>
+        )}
+        {(!isOpen || isEmpty) && closing + comma}
+      </div>
+      {isOpen && !isEmpty && (
+        <>
+          <div class="json-members">
+            {before}
+            {shown.map((member, at) => (
+              <Node
+                {...member}
+                key={member.value[0]}
+                of={of}
+                depth={depth + 1}
+                lines={(lines - shown.length) / containers}
+                comma={from + at < members.length - 1 ? "," : ""}
+              />
+            ))}
+            {after}
+          </div>
+          <div class="json-line">{closing + comma}</div>
+        </>
+      )}
+    </>
+  );
+}

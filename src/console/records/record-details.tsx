@@ -1,0 +1,201 @@
+/** All of one record, below its row. */
+import type { ComponentChildren, VNode } from "preact";
+import { useEffect, useMemo, useState } from "preact/hooks";
+import { ProglogError } from "../../browser/index.ts";
+import type { FoundRecord, HttpRecord, SearchField } from "../../browser/index.ts";
+import {
+  CopyButton,
+  formatBytes,
+  formatCount,
+  formatTime,
+  Notice,
+  Segmented,
+  sentence,
+  Skeleton,
+} from "../kit/index.ts";
+import * as limits from "../limits.ts";
+import { topicHref } from "../state/router.ts";
+import { log } from "../state/server.ts";
+import { decode, type Filter, hexOf, matchesIn } from "./content.ts";
+import { curlOf } from "./curl.ts";
+import { rootOf } from "./json.ts";
+import { JsonTree } from "./json-tree.tsx";
+import { HexDump, LongText, usePart } from "./text.tsx";
+
+interface DetailsProps {
+  readonly record: FoundRecord;
+  readonly filter: Filter | undefined;
+}
+
+/** The list has only the beginning of a large record. Undefined while the rest is loaded. */
+function useWhole(record: FoundRecord): HttpRecord | ProglogError | undefined {
+  const [loaded, setLoaded] = useState<HttpRecord | ProglogError>();
+  useEffect(() => {
+    if (!record.isCut) return undefined;
+    const own = new AbortController();
+    const { topic, partition, offset } = record;
+    log
+      .topic(topic, { partition })
+      .read(offset, { signal: own.signal })
+      .then(setLoaded, (caught: unknown) => setLoaded(ProglogError.from(caught)));
+    return () => own.abort();
+  }, [record]);
+  return record.isCut ? loaded : record;
+}
+
+export function RecordDetails({ record, filter }: DetailsProps): VNode {
+  const { topic, partition, offset, timestampMs, isErased } = record;
+  const loaded = useWhole(record);
+  const whole = loaded instanceof ProglogError || isErased ? undefined : loaded;
+  const link = location.origin + topicHref(topic, { partition, offset });
+  return (
+    <div class="record-details">
+      <div class="record-value">
+        {loaded === undefined && (
+          <p class="record-none">
+            <Skeleton />
+          </p>
+        )}
+        {loaded instanceof ProglogError && (
+          <Notice tone="danger">{sentence(loaded.message)}</Notice>
+        )}
+        {isErased && (
+          <p class="record-none">This record was erased. Only its offset and its time remain.</p>
+        )}
+        {whole?.value === null && <p class="record-none">The value is null.</p>}
+        {whole?.value?.length === 0 && <p class="record-none">The value is empty.</p>}
+        {whole?.value && whole.value.length > 0 && <Value bytes={whole.value} filter={filter} />}
+      </div>
+      <div class="record-about">
+        <dl class="record-facts">
+          <Fact name="Partition">{partition}</Fact>
+          <Fact name="Offset">{formatCount(offset)}</Fact>
+          <Fact name="Time">
+            {formatTime(timestampMs)}
+            {millisecondsOf(timestampMs)}
+          </Fact>
+          <Fact name="Size">{formatBytes(record.sizeBytes)}</Fact>
+          {whole && (
+            <Fact name="Key">
+              <Bytes bytes={whole.key} filter={filter} field="key" />
+            </Fact>
+          )}
+        </dl>
+        {whole && whole.headers.length > 0 && <Headers headers={whole.headers} filter={filter} />}
+        <div class="toolbar">
+          <CopyButton kind={undefined} icon="link" text={link}>
+            Copy link
+          </CopyButton>
+          {whole && (
+            <CopyButton
+              kind={undefined}
+              icon="terminal"
+              text={() => curlOf(whole, { origin: location.origin, topic, partition })}
+            >
+              Copy as curl
+            </CopyButton>
+          )}
+        </div>
+        {whole && <p class="hint">The command appends this record again.</p>}
+      </div>
+    </div>
+  );
+}
+
+/** `.042` */
+export function millisecondsOf(timestampMs: number): string {
+  const ms = new Date(timestampMs).getMilliseconds();
+  return Number.isNaN(ms) ? "" : `.${String(ms).padStart(3, "0")}`;
+}
+
+function Fact(props: {
+  readonly name: ComponentChildren;
+  readonly children: ComponentChildren;
+}): VNode {
+  return (
+    <div>
+      <dt>{props.name}</dt>
+      <dd>{props.children}</dd>
+    </div>
+  );
+}
+
+function Headers({
+  headers,
+  filter,
+}: Pick<HttpRecord, "headers"> & Pick<DetailsProps, "filter">): VNode {
+  const { to, after } = usePart(headers.length, limits.pageRows, "header");
+  const name = (text: string): VNode => (
+    <LongText
+      of={{ text, marks: matchesIn(text, filter, "headers") }}
+      step={limits.jsonTextChars}
+    />
+  );
+  return (
+    <div class="record-headers">
+      <p class="faint">Headers</p>
+      <dl class="record-facts mono">
+        {headers.slice(0, to).map(({ key, value }) => (
+          <Fact name={name(key)}>
+            <Bytes bytes={value} filter={filter} field="headers" />
+          </Fact>
+        ))}
+      </dl>
+      {after}
+    </div>
+  );
+}
+
+/** A key, or the value of a header. */
+function Bytes(props: {
+  readonly bytes: Uint8Array | null;
+  readonly filter: Filter | undefined;
+  readonly field: SearchField;
+}): VNode {
+  const { bytes, filter, field } = props;
+  const of = useMemo(() => {
+    const { text, isBinary } = decode(bytes ?? new Uint8Array());
+    const marks = matchesIn(text, filter, field);
+    return bytes && isBinary && marks.length === 0
+      ? { text: hexOf(bytes), marks, isHex: true }
+      : { text, marks, isHex: false };
+  }, [bytes, filter]);
+  if (of.text === "") return <span class="faint">{bytes === null ? "None" : "Empty"}</span>;
+  return (
+    <span class="mono">
+      {of.isHex && <span class="record-tag">hex</span>}
+      <LongText of={of} step={limits.jsonTextChars} />
+    </span>
+  );
+}
+
+function Value({
+  bytes,
+  filter,
+}: {
+  readonly bytes: Uint8Array;
+  readonly filter: Filter | undefined;
+}): VNode {
+  const { of, root, isBinary } = useMemo(() => {
+    const { text, isBinary } = decode(bytes);
+    const marks = matchesIn(text, filter, "value");
+    return { of: { text, marks }, root: isBinary ? undefined : rootOf(text), isBinary };
+  }, [bytes, filter]);
+  const [view, setView] = useState<string>(
+    root ? "json" : isBinary && of.marks.length === 0 ? "hex" : "text",
+  );
+  const views: Record<string, string> = { ...(root && { json: "JSON" }), text: "Text", hex: "Hex" };
+  return (
+    <>
+      <div class="snippets-bar">
+        <Segmented label="Show the value as" options={views} value={view} onChange={setView} />
+        <CopyButton text={() => (view === "hex" ? hexOf(bytes) : of.text)}>Copy value</CopyButton>
+      </div>
+      <div class={`record-code mono as-${view}`} role="group" aria-label="Value" tabIndex={0}>
+        {view === "json" && root && <JsonTree of={of} value={root} />}
+        {view === "text" && <LongText of={of} />}
+        {view === "hex" && <HexDump bytes={bytes} />}
+      </div>
+    </>
+  );
+}

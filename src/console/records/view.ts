@@ -1,0 +1,49 @@
+/** What the address of the page selects, so that each view has a link. */
+import { SEARCH_FIELDS } from "../../base/index.ts";
+import type { SearchField } from "../../browser/index.ts";
+import { navigate, topicHref } from "../state/router.ts";
+
+export interface View {
+  /** Undefined: all partitions. */
+  readonly partition: number | undefined;
+  readonly text: string;
+  /** Undefined: all fields. */
+  readonly field: SearchField | undefined;
+  readonly matchesCase: boolean;
+  /** An offset of the partition, or a time. Undefined: the newest records. */
+  readonly anchor: number | Date | undefined;
+}
+
+/** Parameters that make no sense are ignored. The controls show what applies. */
+export function viewOf(query: URLSearchParams): View {
+  const numberIn = (name: string): number | undefined => {
+    const text = query.get(name) ?? "";
+    return /^\d{1,15}$/.test(text) ? Number(text) : undefined;
+  };
+  const offset = numberIn("offset");
+  const time = new Date(query.get("time") ?? NaN);
+  return {
+    partition: numberIn("partition") ?? (offset === undefined ? undefined : 0),
+    text: query.get("search") ?? "",
+    field: SEARCH_FIELDS.find((field) => field === query.get("in")),
+    matchesCase: query.get("case") === "match",
+    anchor: offset ?? (Number.isNaN(time.getTime()) ? undefined : time),
+  };
+}
+
+export function hrefOfView(
+  topic: string,
+  { partition, text, field, matchesCase, anchor }: View,
+): string {
+  return topicHref(topic, {
+    partition,
+    ...(anchor instanceof Date ? { time: anchor.toISOString() } : { offset: anchor }),
+    search: text,
+    in: field,
+    case: matchesCase ? "match" : undefined,
+  });
+}
+
+export function showView(topic: string, view: View, replace = false): void {
+  navigate(hrefOfView(topic, view), { replace });
+}
