@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
-import { renameSync, rmSync, writeFileSync } from "node:fs";
+import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import {
   append,
@@ -86,8 +87,10 @@ test("a restored directory has a new cluster id, and gets its names at its first
 
   const { clusterId } = await restoreDataDirectory({ ...options, target });
   assert.notEqual(clusterId, original.replica.servers().clusterId);
+  const meta = readFileSync(join(options.dataDir, "meta.json"), "utf8");
   const restored = await servers.start("b", { archive: "", nodeName: "x", clusterName: "beside" });
   assert.equal(restored.replica.leader?.name, "x");
+  assert.ok(!meta.includes(String(restored.replica.replicaId)), "a replica id has only one name");
   assert.equal(restored.replica.servers().clusterId, clusterId);
   assert.deepEqual(await valuesOf(restored), ["one"]);
   await restored.close();

@@ -8,7 +8,14 @@ import {
   takeOverForStart,
 } from "../../archive/index.ts";
 import type { ArchiveView, ObjectStore, Progress, RestoreTarget } from "../../archive/index.ts";
-import { keepAlive, membersOf, ProglogError, systemClock } from "../../base/index.ts";
+import {
+  keepAlive,
+  membersOf,
+  ProglogError,
+  randomId,
+  systemClock,
+  systemRandom,
+} from "../../base/index.ts";
 import type { Observer } from "../../base/index.ts";
 import type { Disk } from "../../log/index.ts";
 import { ProducerTable, recoverAlone } from "../../replica/index.ts";
@@ -76,7 +83,7 @@ export async function restoreDataDirectory(
       onProgress,
       signal,
     });
-    await makeOnlyVoter(data, data.directory.meta.name);
+    await makeOnlyVoter(data);
     return { clusterId, index, appendedAt, sizeBytes: data.log.sizeBytes };
   });
 }
@@ -112,7 +119,7 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
     const plan = await planRestore({ store, view, target: END, signal });
     observer.log("info", "archive.restoring", { index: plan.index, bytes: plan.totalBytes });
     await restoreLog({ store, plan, log: data.log, signal });
-    await makeOnlyVoter(data, data.directory.meta.name);
+    await makeOnlyVoter(data);
   }).finally(release);
 }
 
@@ -141,8 +148,14 @@ export async function nameRestored(
   // An earlier version has run here without choosing, and other servers know these names.
   if (others.length > 0) return directory.name(directory.meta);
   const name = settings.nodeName || defaultNodeName();
-  if (only?.name !== name) await makeOnlyVoter(data, name);
-  await directory.name({ name, clusterName: settings.clusterName || directory.meta.clusterName });
+  let { replicaId } = directory.meta;
+  if (only?.name !== name || only.replicaId !== replicaId) {
+    // A joining server applies the former configuration too, and would then reject this id under another name.
+    replicaId = randomId(systemRandom);
+    await recoverAlone(log, { name, replicaId }, systemClock.now());
+  }
+  const clusterName = settings.clusterName || directory.meta.clusterName;
+  await directory.name({ name, clusterName, replicaId });
 }
 
 export interface TakenOver {
@@ -208,6 +221,7 @@ async function create<T>(
   return result;
 }
 
-async function makeOnlyVoter({ log, directory }: DataLog, name: string): Promise<void> {
-  await recoverAlone(log, { name, replicaId: directory.meta.replicaId }, systemClock.now());
+async function makeOnlyVoter({ log, directory }: DataLog): Promise<void> {
+  const { name, replicaId } = directory.meta;
+  await recoverAlone(log, { name, replicaId }, systemClock.now());
 }

@@ -418,7 +418,7 @@ test("after a power failure at any call of a restore, its log is complete or no 
       if (state !== "unnamed") await restore(after);
       assert.equal(await (await after.open(SEGMENT, "read")).size(), 10);
       const data = await openDataDirectory("/data", { disk: after });
-      await data.name({ name: "b", clusterName: "green" });
+      await data.name({ name: "b", clusterName: "green", replicaId: 7 });
       assert.equal(await directoryState("/data", after), "used");
       await openDataDirectory("/data", { disk: after, name: "b", clusterName: "green" });
     }

@@ -95,8 +95,8 @@ export interface DataDirectory extends AsyncDisposable {
    * cluster and this one reject each other.
    */
   leaveCluster(): Promise<string>;
-  /** Gives a restored directory its final names. */
-  name(names: Pick<Meta, "name" | "clusterName">): Promise<void>;
+  /** Gives a restored directory its final names, with the replica id that they have in the log. */
+  name(names: Pick<Meta, "name" | "clusterName" | "replicaId">): Promise<void>;
   /** Call this once the log is durable. After that, a missing log is a data loss. */
   finishFirstStart(): Promise<void>;
   /** Deletes the files that an incomplete restore has written. */
@@ -458,8 +458,12 @@ class HeldDirectory implements DataDirectory {
     return clusterId;
   }
 
-  async name({ name, clusterName }: Pick<Meta, "name" | "clusterName">): Promise<void> {
-    await this.#setMeta({ name, clusterName });
+  async name({
+    name,
+    clusterName,
+    replicaId,
+  }: Pick<Meta, "name" | "clusterName" | "replicaId">): Promise<void> {
+    await this.#setMeta({ name, clusterName, replicaId });
     await unlinkIfThere(this.disk, join(this.path, UNNAMED_FILE));
     await this.disk.syncDirectory(this.path);
   }

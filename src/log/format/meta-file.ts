@@ -7,7 +7,7 @@ export const FORMAT_VERSION = 1;
 /**
  * The content of `meta.json`, the identity of a data directory. It is created once. The cluster id
  * changes when the replica joins its first cluster, or when a recovery starts a new one. The names
- * change only at the first start after a restore.
+ * and the replica id change only at the first start after a restore.
  */
 export interface Meta {
   readonly formatVersion: number;

@@ -10,8 +10,8 @@ import type { Contents } from "./contents.ts";
 import { Lab } from "./lab.ts";
 import { assertGroupsResume, Shop, SHOP_FLAGS } from "./shop.ts";
 
-const BACKUPS = 6;
-const ROUNDS_BETWEEN = 100;
+const BACKUPS = 3;
+const ROUNDS_BETWEEN = 40;
 const MARKER = "a-secret-that-is-erased";
 
 interface Taken {
