@@ -202,8 +202,8 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts): Warnin
   if (state === "stopped") {
     yield critical(
       "archive-stopped",
-      `The archive is not written any more${reason}`,
-      "Correct the cause, and restart the leader. Until then, new records have no copy outside of the cluster.",
+      `The archive has a problem that retries do not solve${reason}`,
+      "Correct the cause. Until then, new records may have no copy outside of the cluster.",
     );
   } else if (state === "retrying") {
     yield warning(
