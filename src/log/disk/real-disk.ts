@@ -45,7 +45,7 @@ export const realDisk: Disk = {
     return new RealFile(path, await openFile(path, mode), mode !== "read");
   },
   list: (directory) => readdir(directory),
-  makeDirectory,
+  makeDirectory: (directory) => makeDirectory(directory),
   rename: (from, to) => rename(from, to),
   unlink: (path) => unlink(path),
   async syncDirectory(directory) {
@@ -58,7 +58,7 @@ export const realDisk: Disk = {
 
 /**
  * The disk for commands on the directory of a stopped server. If root runs such a command, new
- * files get the owner of their directory; otherwise a server with its own user could not open them.
+ * files and folders get the owner of their directory; otherwise a server with its own user could not open them.
  */
 export const ownersDisk: Disk = {
   ...realDisk,
@@ -68,6 +68,8 @@ export const ownersDisk: Disk = {
     if (isNew && process.geteuid?.() === 0) await giveToOwner(descriptor, dirname(path));
     return new RealFile(path, descriptor, mode !== "read");
   },
+  makeDirectory: (directory) =>
+    makeDirectory(directory, process.geteuid?.() === 0 ? giveFolderToOwner : undefined),
 };
 
 async function openFile(path: string, mode: keyof typeof FLAGS): Promise<number> {
@@ -88,21 +90,35 @@ async function giveToOwner(descriptor: number, directory: string): Promise<void>
   const { uid, gid } = await stat(directory);
   // A file with a second name may belong to root; the owner of the directory could have linked it
   // there.
-  if ((await fstat(descriptor)).nlink > 1) return;
+  const stats = await fstat(descriptor);
+  if (!stats.isDirectory() && stats.nlink > 1) return;
   await fchown(descriptor, uid, gid).catch(() => undefined);
 }
 
+async function giveFolderToOwner(folder: string): Promise<void> {
+  const descriptor = await openFile(folder, "read");
+  try {
+    await giveToOwner(descriptor, dirname(folder));
+  } finally {
+    await close(descriptor);
+  }
+}
+
 /** Creates parents step by step, because Node's `recursive` option never returns below `/proc`. */
-async function makeDirectory(directory: string): Promise<void> {
+async function makeDirectory(
+  directory: string,
+  onMade?: (folder: string) => Promise<void>,
+): Promise<void> {
   try {
     await mkdir(directory, DIRECTORY_MODE);
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === "EEXIST" && (await stat(directory)).isDirectory()) return;
     if (code !== "ENOENT" || dirname(directory) === directory) throw error;
-    await makeDirectory(dirname(directory));
+    await makeDirectory(dirname(directory), onMade);
     await mkdir(directory, DIRECTORY_MODE);
   }
+  await onMade?.(directory);
 }
 
 /** `f_type` of ext4 and XFS on Linux. */
