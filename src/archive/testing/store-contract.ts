@@ -39,7 +39,7 @@ export const LONG: Buffer = Buffer.from(
 export function testReading(
   storeWith: (t: TestContext, objects: Objects) => Promise<ObjectStore>,
 ): void {
-  test("reads objects and their ranges, and cuts a range at the object's end", async (t) => {
+  void test("reads objects and their ranges, and cuts a range at the object's end", async (t) => {
     const store = await storeWith(t, {
       "packs/long": LONG,
       "packs/empty": Buffer.alloc(0),
@@ -68,7 +68,7 @@ export function testReading(
     assert.equal(await store.get("other"), undefined);
   });
 
-  test("lists by prefix, in the order of the keys, with sizes", async (t) => {
+  void test("lists by prefix, in the order of the keys, with sizes", async (t) => {
     const keys = ["head", "packs/10", "packs/2", "tail/1/1-2", "tail/1/2-3", "tail/12/3-4"];
     const objects = Object.fromEntries(keys.toReversed().map((key) => [key, Buffer.from(key)]));
     const store = await storeWith(t, objects);
@@ -79,7 +79,7 @@ export function testReading(
     for await (const { key, sizeBytes } of store.list("")) assert.equal(sizeBytes, key.length);
   });
 
-  test("a read can be left or cancelled, and the store still works", async (t) => {
+  void test("a read can be left or cancelled, and the store still works", async (t) => {
     const store = await storeWith(t, { "packs/long": LONG });
     for await (const chunk of (await store.get("packs/long"))?.chunks ?? [])
       if (chunk.length > 0) break;
@@ -97,7 +97,7 @@ export function testWriting(emptyStore: (t: TestContext) => ObjectStore): void {
     return store;
   });
 
-  test("a body that changes, fails or is cancelled leaves no object", async (t) => {
+  void test("a body that changes, fails or is cancelled leaves no object", async (t) => {
     const store = emptyStore(t);
     const body = { ...bodyOf(LONG), md5: await md5Of(bodyOf(LONG), undefined) };
     const other = Buffer.from(LONG).fill(0xff, 9, 10);
@@ -124,7 +124,7 @@ export function testWriting(emptyStore: (t: TestContext) => ObjectStore): void {
     assert.deepEqual(await keysIn(store), []);
   });
 
-  test("swap needs the current version, which get returns too", async (t) => {
+  void test("swap needs the current version, which get returns too", async (t) => {
     const store = emptyStore(t);
     const first = await store.swap("head", Buffer.from("1"), undefined);
     assert.equal(await store.swap("head", Buffer.from("x"), undefined), undefined);
@@ -140,7 +140,7 @@ export function testWriting(emptyStore: (t: TestContext) => ObjectStore): void {
     assert.equal(await store.swap("head", Buffer.from("x"), first), undefined);
   });
 
-  test("of several swaps from one version, one wins", async (t) => {
+  void test("of several swaps from one version, one wins", async (t) => {
     const store = emptyStore(t);
     let version: string | undefined;
     for (let round = 0; round < 4; round++) {
@@ -152,7 +152,7 @@ export function testWriting(emptyStore: (t: TestContext) => ObjectStore): void {
     }
   });
 
-  test("deletes objects, also missing ones, and passes the test of conditions", async (t) => {
+  void test("deletes objects, also missing ones, and passes the test of conditions", async (t) => {
     const store = emptyStore(t);
     for (const key of ["packs/a", "packs/b", "tail/1/a"]) await store.put(key, text(key));
     await store.delete([]);
