@@ -4,6 +4,7 @@
  *     node --import tsx scripts/screenshots/main.ts                those in docs/images
  *     node --import tsx scripts/screenshots/main.ts --all FOLDER   also each view: wide and narrow, light and dark
  *     --seconds 60                                                 how long the charts fill
+ *     overview topics                                              only these views
  */
 import { mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -34,7 +35,7 @@ const SETTLE_MS = 2_500;
 const VIEWS: Readonly<Record<string, View>> = {
   overview: { path: "", inDocs: "dark" },
   group: { path: "group?group=billing", inDocs: "light" },
-  records: { path: "topic?topic=orders", inDocs: "light" },
+  records: { path: "topic?topic=orders", inDocs: "dark" },
   topics: { path: "topics" },
   create: { path: "topics", press: "Create topic" },
   readers: { path: "topic/groups?topic=shipments" },
@@ -46,7 +47,8 @@ const VIEWS: Readonly<Record<string, View>> = {
   reset: { path: "group?group=analytics", press: "Reset offsets" },
 };
 
-const { values } = parseArgs({
+const { values, positionals } = parseArgs({
+  allowPositionals: true,
   options: { all: { type: "string" }, seconds: { type: "string", default: "60" } },
 });
 
@@ -70,19 +72,25 @@ async function shoot(page: Page, name: string, { press, inDocs }: View): Promise
 
 async function shootAll(folder: string): Promise<void> {
   const flags = ["--console", "--cluster-name", "shop", "--kafka-group-delay", "200ms"];
+  flags.push("--archive", join(folder, "archive"));
   await using cluster = await ClusterProcesses.start({ folder, flags, hasKafka: true });
   await using client = connect(cluster.addresses.join(","));
   const leader = await cluster.leader();
   const origin = `http://${cluster.addresses[leader] ?? ""}`;
-  const shop = await openShop(client, connectHttp(origin), cluster.kafkaAddresses);
   const url = `${origin}/console/`;
   await using visitor = await visit(url);
   const { page: overview, context } = visitor;
+  await overview.locator(".snippets").waitFor();
+  await shoot(overview, "unused", { path: "" });
+  const shop = await openShop(client, connectHttp(origin), cluster.kafkaAddresses);
+  // The charts begin after the first records, which arrive all at once.
+  await overview.reload();
   const group = await context.newPage();
   await group.goto(`${url}group?group=billing`);
   await sleep(Number(values.seconds) * 1_000);
   for (const [name, view] of Object.entries(VIEWS)) {
     if (view.inDocs === undefined && values.all === undefined) continue;
+    if (positionals.length > 0 && !positionals.includes(name)) continue;
     const filled = { overview, group }[name];
     const page = filled ?? (await context.newPage());
     if (filled === undefined) await page.goto(url + view.path).then(() => sleep(SETTLE_MS));
