@@ -22,10 +22,10 @@ export interface ChartProps {
 const DARK = matchMedia("(prefers-color-scheme: dark)");
 const TICK_SECONDS = [15, 30, 60, 120, 300];
 
-/** The next of 1, 2, 4, 6, 8 and 10 times a power of ten, so that its half is round too. */
+/** The next round number whose half is round too. */
 function axisEnd(max: number): number {
   const power = 10 ** Math.floor(Math.log10(max));
-  return power * ([1, 2, 4, 6, 8].find((factor) => factor * power >= max) ?? 10);
+  return power * ([1, 1.2, 1.6, 2, 3, 4, 6, 8].find((factor) => factor * power >= max) ?? 10);
 }
 
 function optionsOf(

@@ -66,12 +66,10 @@ export function OverviewPage(): VNode {
         </Card>
       )}
       <Charts monitored={monitored.data} />
-      <div class="cluster">
+      <div class={status?.archive ? "cluster with-archive" : "cluster"}>
         <Servers status={status} />
-        <div class="stack">
-          <Disk status={status} />
-          {status?.archive && <Archive archive={status.archive} />}
-        </div>
+        <Disk status={status} />
+        {status?.archive && <Archive archive={status.archive} />}
       </div>
     </>
   );

@@ -18,6 +18,9 @@ import { log } from "../state/server.ts";
 
 type Listed = Pick<MemberStatus, "name" | "role" | "isLeader" | "rpcAddress">;
 
+const byName = (a: Listed, b: Listed): number =>
+  a.name.localeCompare(b.name, "en", { numeric: true });
+
 const IDENTITY: readonly Column<Listed>[] = [
   {
     title: "Server",
@@ -81,7 +84,12 @@ export function Servers({ status }: { readonly status: ServerStatus | undefined 
   );
   return (
     <Card title="Servers" actions={position}>
-      <Table label="Servers" columns={COLUMNS} rows={status?.members} keyOf={({ name }) => name} />
+      <Table
+        label="Servers"
+        columns={COLUMNS}
+        rows={status?.members.toSorted(byName)}
+        keyOf={({ name }) => name}
+      />
     </Card>
   );
 }
@@ -94,7 +102,7 @@ export function ListedServers(): VNode {
     limits.statusPollMs,
   );
   if (data === undefined && error !== undefined) return <Problem error={error} />;
-  const rows = data?.servers.map((server) => ({ ...server, name: server.id }));
+  const rows = data?.servers.map((server) => ({ ...server, name: server.id })).sort(byName);
   return (
     <Card title="Servers">
       <Table

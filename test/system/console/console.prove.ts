@@ -116,7 +116,7 @@ async function measureLimits(folder: string): Promise<Figures> {
   const tailTaskMs = await longestTaskMs(page, async () => {
     tailPerSecond = await appendFast(client);
     await page
-      .getByText(/^k\d+$/)
+      .getByText(/key k\d+/)
       .first()
       .waitFor();
   });
