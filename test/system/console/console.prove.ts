@@ -148,9 +148,10 @@ async function measureFailovers(folder: string): Promise<Figures> {
     );
     await untilFigure(visitor.page, "Leader", `server-${leader}`);
     // Playwright's own waiting looks only twice a second.
-    const shown = visitor.page.waitForFunction(
-      `/^server-[^${leader}]$/.test(document.querySelector(".stat dd").textContent)`,
-    );
+    const shown = visitor.page.evaluate(`new Promise((resolve) => {
+      const look = () => /^server-[^${leader}]$/.test(document.querySelector(".stat dd").textContent) && resolve();
+      new MutationObserver(look).observe(document.body, { subtree: true, childList: true, characterData: true });
+    })`);
     await sleep((kill * 1_000) / KILLS);
     const killedMs = performance.now();
     await cluster.end(leader, "SIGKILL");
