@@ -33,7 +33,8 @@ export async function contentsOf(address: string): Promise<Contents> {
   const settings: Record<string, unknown> = {};
   for await (const topic of client.topics()) {
     if (topic.name.startsWith("__")) continue;
-    settings[topic.name] = { id: topic.id, ...topic.settings };
+    // The first half of an id is from the cluster id, which a restore changes.
+    settings[topic.name] = { id: topic.id.slice(-17), ...topic.settings };
     for (const partition of topic.partitions.keys()) {
       const found = await partitionOf(client, topic.name, partition);
       Object.assign(partitions, { [`${topic.name}/${partition}`]: found });
