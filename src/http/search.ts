@@ -37,12 +37,13 @@ const FIELDS: ReadonlySet<string> = new Set([
 export async function search(context: GatewayContext, exchange: Exchange): Promise<void> {
   const query = readQuery(exchange.search, PARAMETERS);
   const { log, partition = 0, topicEpoch, linearizable } = readTopic(query);
+  const asked = readSearch(await exchange.readBody("BATCH_TOO_LARGE"));
   const request = {
-    ...readSearch(await exchange.readBody("BATCH_TOO_LARGE")),
     log,
     partition: namesAllPartitions(query) ? ALL_PARTITIONS : partition,
     topicEpoch,
     linearizable,
+    ...asked,
   } as const;
   const { signal, open } = exchange;
   const caller = { subject: exchange.origin?.subject ?? "", signal, holding: open };

@@ -1,5 +1,5 @@
 import { decodeSearchResponse, encodeSearchRequest } from "../../api/index.ts";
-import { DEFAULT_TOPIC, readable, reading, searchPages } from "../../base/index.ts";
+import { DEFAULT_TOPIC, readable, reading, searchPages, withFields } from "../../base/index.ts";
 import type { FoundFacts, SearchOptions, SearchPage, SearchRequest } from "../../base/index.ts";
 import { unlessAborted } from "../abort.ts";
 import type { Calls } from "../calls.ts";
@@ -31,7 +31,8 @@ export function search(
   };
   const ask = async (request: SearchRequest): Promise<SearchPage<FoundRecord>> => {
     const page = await reading(() => call(encodeSearchRequest(request)));
-    return { ...page, records: page.records.map((record) => readable({ topic, ...record })) };
+    const records = page.records.map((record) => readable({ topic, ...record }));
+    return withFields(page, { records });
   };
   return searchPages({ ask, pause: (ms) => pause(ms, signal) }, target, options);
 }

@@ -14,7 +14,6 @@ export type Range = readonly [start: number, end: number];
 const STRICT = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 const LENIENT = new TextDecoder("utf-8", { ignoreBOM: true });
 /** Control characters that text does not have. Logs have ESC for their colours. */
-// eslint-disable-next-line no-control-regex -- they are what it looks for
 const BINARY = /[\0-\x08\x0e-\x1a\x1c-\x1f]/;
 
 /** Undefined if the bytes are not UTF-8. */
