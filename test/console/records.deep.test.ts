@@ -36,7 +36,7 @@ test("a list that drops rows at its ends loses no record, and shows none twice",
   const append = (count: number): Promise<unknown> =>
     source.produceAll(Array.from({ length: count }, (_, at) => ({ key: `${at}`, value: "" })));
   const feed = new Feed({ source, firstPartition: 0, filter: {}, anchor: undefined });
-  const ids = (): string[] => feed.state.value.items.map(({ id }) => id);
+  const ids = (): string[] => feed.state.items.map(({ id }) => id);
   /** Goes to one end of the list, and returns the number of records that it has passed. */
   const walk = async (side: string): Promise<number> => {
     const seen = new Set(ids());
@@ -53,13 +53,13 @@ test("a list that drops rows at its ends loses no record, and shows none twice",
   for (const count of [limits.recordRowsMax, 50, 50, 50, 50]) {
     await append(count);
     await feed.follow(t.signal);
-    assert.equal(feed.state.value.skipped, count - limits.pageRows);
+    assert.equal(feed.state.skipped, count - limits.pageRows);
   }
   assert.equal(ids().length, limits.liveRows + 1);
   const total = limits.recordRowsMax + 210;
   assert.deepEqual([await walk("older"), await walk("newer")], [total, total]);
   assert.deepEqual(
-    feed.state.value.head,
+    feed.state.head,
     (await source.offsets()).map(({ next }) => next),
   );
 });

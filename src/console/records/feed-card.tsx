@@ -50,13 +50,14 @@ function open(
 
 export function FeedCard({ topic, view, mayProduce, onNewest }: FeedCardProps): VNode {
   const [{ feed, filter }] = useState(() => open(topic.name, view));
-  const state = useStore(feed.state);
+  const [state, setState] = useState(feed.state);
   const { items, head, loading } = state;
   const { anchor, partition = 0 } = view;
   const linkedId = typeof anchor === "number" ? idOf({ partition, offset: anchor }) : undefined;
   const [opened, setOpened] = useState<readonly string[]>(linkedId === undefined ? [] : [linkedId]);
   const [isLive, setLive] = useState(anchor === undefined);
   useEffect(() => {
+    feed.onChange = setState;
     void feed.start();
     return () => feed.stop();
   }, []);

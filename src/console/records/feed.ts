@@ -8,7 +8,6 @@ import type {
   SearchPage,
 } from "../../browser/index.ts";
 import * as limits from "../limits.ts";
-import { Store } from "../state/store.ts";
 
 /** Records that are not loaded. `newer` is above the list, `older` below it, and `skipped` within. */
 export interface Gap {
@@ -56,7 +55,8 @@ export function idOf({ partition, offset }: { partition: number; offset: number 
 
 /** Only one request runs at a time: `follow` must not be called while a gap is loaded. */
 export class Feed {
-  readonly state: Store<FeedState>;
+  state: FeedState;
+  onChange: (state: FeedState) => void = () => undefined;
   readonly #options: FeedOptions;
   #running: AbortController | undefined;
   #hasAnswer = false;
@@ -70,13 +70,13 @@ export class Feed {
     const items: Item[] = [{ kind: "older", id: "older", from: "start", to, size: undefined }];
     if (anchor instanceof Date) items.unshift({ kind: "time", id: "time", at: anchor });
     const counts = { searched: 0, skipped: 0, deleted: 0, hasDropped: false };
-    this.state = new Store<FeedState>({
+    this.state = {
       items,
       head: undefined,
       loading: "older",
       error: undefined,
       ...counts,
-    });
+    };
   }
 
   async start(): Promise<void> {
@@ -89,7 +89,7 @@ export class Feed {
     const { signal } = (this.#running = new AbortController());
     this.#change({ loading: id, error: undefined });
     for (let left = count; left > 0 && !signal.aborted;) {
-      const gap = this.state.value.items.find((item): item is Gap => item.id === id);
+      const gap = this.state.items.find((item): item is Gap => item.id === id);
       if (gap === undefined) break;
       try {
         left -= await this.#loadPage(gap, left, signal);
@@ -99,7 +99,7 @@ export class Feed {
     }
     if (signal.aborted) return false;
     this.#change({ loading: undefined });
-    return this.state.value.error === undefined;
+    return this.state.error === undefined;
   }
 
   stop(): void {
@@ -109,10 +109,10 @@ export class Feed {
 
   /** Adds the newest of the records that have arrived. The others become a gap. */
   async follow(signal: AbortSignal): Promise<void> {
-    const { head } = this.state.value;
+    const { head } = this.state;
     if (head === undefined) return;
     const page = await this.#ask({ from: head, newestFirst: true, limit: limits.pageRows }, signal);
-    const { items, searched, deleted } = this.state.value;
+    const { items, searched, deleted } = this.state;
     const { from, to, remaining: size } = page;
     const added = page.records.map(itemOf);
     if (size > 0) added.push({ kind: "skipped", id: `gap ${++this.#gaps}`, from, to, size });
@@ -131,7 +131,7 @@ export class Feed {
     const newestFirst = gap.kind !== "newer";
     const page = await this.#ask({ from: gap.from, to: gap.to, newestFirst, limit }, signal);
     const { from, to, end, remaining: size } = page;
-    const state = this.state.value;
+    const state = this.state;
     // The start is looked up anew, because retention may move it.
     const rest =
       size === 0 ? [] : [{ ...gap, from: gap.kind === "older" ? "start" : from, to, size }];
@@ -220,7 +220,8 @@ export class Feed {
   }
 
   #change(changes: Partial<FeedState>): void {
-    this.state.set({ ...this.state.value, ...changes, hasDropped: this.#hasDropped });
+    this.state = { ...this.state, ...changes, hasDropped: this.#hasDropped };
+    this.onChange(this.state);
   }
 }
 
