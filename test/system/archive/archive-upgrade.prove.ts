@@ -44,7 +44,7 @@ async function run(): Promise<Figures> {
 
   const refused = await lab.command(["backup", lab.location("old"), "--address", `ipv4:${old}`]);
   assert.notEqual(refused.code, 0);
-  assert.match(refused.stderr, /version/);
+  assert.match(refused.stderr, /0\.2\.0 or earlier/);
   await lab.run("backup", lab.location("mixed"), "--address", `ipv4:${upgraded}`);
   let records = assertSame(
     await lab.restoredContents(lab.location("mixed")),
