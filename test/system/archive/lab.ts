@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, readdirSync, realpathSync, rmSync, statSync } from "node:fs";
+import { existsSync, mkdtempSync, realpathSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { buffer } from "node:stream/consumers";
@@ -83,21 +83,15 @@ export class Lab implements AsyncDisposable {
     return await server.explain(async () => contentsOf(await server.ready));
   }
 
-  /** Kills a restore when it has written a part of the log, and asks for the next pack. */
+  /** Kills a restore when it has created its log, and asks for a pack. */
   async interruptedRestore(location: string, dataDir: string): Promise<void> {
     const args = [MAIN, "restore", location, "--data-dir", dataDir];
     const child = spawn(process.execPath, args, { env: cleanEnvironment(this.env) });
-    const logs = join(dataDir, "logs", "default");
-    const hasEntries = (name: string): boolean =>
-      name.endsWith(".log") &&
-      (statSync(join(logs, name), { throwIfNoEntry: false })?.size ?? 0) > 0;
-    this.front.delayMs = 100;
     this.front.intercept = () =>
-      existsSync(logs) && readdirSync(logs).some(hasEntries)
+      existsSync(join(dataDir, "logs", "default", "raft.state"))
         ? () => Promise.resolve(child.kill("SIGKILL"))
         : undefined;
     assert.deepEqual(await once(child, "exit"), [null, "SIGKILL"]);
-    this.front.delayMs = 0;
     this.front.intercept = undefined;
   }
 
