@@ -24,6 +24,7 @@ p, reader, orders, consume
 p, team, orders, administer
 p, ops, default, administer
 p, watcher, default, monitor
+p, watcher, default, backup
 ${Array.from({ length: 200 }, (_, n) => `p, service-${n}, topic-${n}, consume`).join("\n")}
 `;
 const CLIENTS = ["stranger", "other", "writer", "reader", "team", "ops", "watcher"];
@@ -380,6 +381,18 @@ const ROWS: Record<
       control("RemoveMember", { name: "unknown", force: false }),
     ],
   },
+  backup: {
+    allowed: ["watcher"],
+    attempts: [
+      {
+        name: "Backup",
+        isAllowed: async (client) => {
+          const request = api.encodeBackupRequest({ kind: "barrier" });
+          return !DENIED.test((await client.grpc(api.BACKUP_METHODS.Backup.path, request)).text);
+        },
+      },
+    ],
+  },
 };
 
 test("each method, route and request has a row", () => {
@@ -387,7 +400,7 @@ test("each method, route and request has a row", () => {
     Object.values(ROWS).flatMap(({ attempts }) => attempts.map(({ name }) => name)),
   );
   const served = [
-    ...Object.keys({ ...api.LOG_METHODS, ...api.CLUSTER_METHODS }),
+    ...Object.keys({ ...api.LOG_METHODS, ...api.CLUSTER_METHODS, ...api.BACKUP_METHODS }),
     ...[...ROUTES].flatMap(([path, route]) =>
       Object.keys(route).map((method) => `${method} ${path}`),
     ),
