@@ -3,13 +3,13 @@ import { test } from "node:test";
 import * as limits from "../limits.ts";
 import { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
-import { AheadBudget, ReadAhead } from "./read-ahead.ts";
+import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 
 test("the result of a segment that has changed is dropped, and the budget returns", async () => {
   const all = [0, 1, 2, 3].map((firstIndex) => ({ firstIndex, life: 0, indexMemoryBytes: 0 }));
   const segments = all as unknown as [Segment, Segment, Segment, Segment];
   const budget = new AheadBudget(() => true);
-  const ahead = new ReadAhead(new SegmentList(segments, 0), budget, ({ firstIndex }) =>
+  const ahead = new SegmentsAhead(new SegmentList(segments, 0), budget, ({ firstIndex }) =>
     Promise.resolve(firstIndex),
   );
   ahead.widen();

@@ -35,7 +35,7 @@ interface Begun<T> {
  * counts against the budget until its result is taken, so the budget limits threads, open files and
  * memory. A reader never waits for the budget: without a result, it reads the segment by itself.
  */
-export class ReadAhead<T> {
+export class SegmentsAhead<T> {
   readonly #segments: SegmentList;
   readonly #budget: AheadBudget;
   readonly #read: (segment: Segment) => Promise<T>;

@@ -30,7 +30,7 @@ import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { withoutErased } from "../topics/erasures.ts";
 import type { Partition, TopicRow } from "../topics/topic-table.ts";
-import { AheadBudget, ReadAhead } from "./read-ahead.ts";
+import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 import { readTwice } from "./reader.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
 import type { TailCache } from "./tail-cache.ts";
@@ -92,7 +92,7 @@ export class TopicReader {
 
   /** Continues in later segments. While each has only a few batches, several are read at once. */
   async #readAfter(first: Segment, id: PartitionId, found: Found): Promise<void> {
-    const ahead = new ReadAhead(this.#segments, this.#aheadBudget, (segment) =>
+    const ahead = new SegmentsAhead(this.#segments, this.#aheadBudget, (segment) =>
       segment.reading(() => readSparse(segment, id, found)),
     );
     const wantsMore = (): boolean => found.wantsMore;
