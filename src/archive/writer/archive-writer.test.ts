@@ -117,6 +117,25 @@ describe("the continuous writer", () => {
     assert.deepEqual(writer.status, status);
   });
 
+  test("keeps that lag while a pack slows the uploads of the tail down", async (t) => {
+    const rig = await leader(t, { limits: { waitingSegmentsMax: Infinity } });
+    const { time, store, writer, program } = rig;
+    let isPacking = false;
+    store.intercept = async ({ method, key }, carryOut) => {
+      isPacking ||= key.startsWith("packs/");
+      if (method === "put" && isPacking) await time.sleep(key.startsWith("packs/") ? 20_000 : 650);
+      return carryOut();
+    };
+    const lastIndexes: number[] = [];
+    for (let step = 0; step < 80; step++) {
+      await rig.append(1);
+      lastIndexes.push(program.lastIndex);
+      await time.pass(100);
+      assert.ok(writer.status.archivedIndex >= (lastIndexes.at(-15) ?? 0), `at step ${step}`);
+    }
+    assert.ok(isPacking);
+  });
+
   test("sends no request while the cluster is idle, and a follower ever fewer", async (t) => {
     const rig = await leader(t);
     const follower = await standby(t, { peer: rig });

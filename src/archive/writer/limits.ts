@@ -16,6 +16,8 @@ export interface WriterLimits {
   readonly packUploadsMax: number;
   /** The time between two looks for closed segments, and between two writes of `head` for packs. */
   readonly packIntervalMs: number;
+  /** While packs take longer than this, the tail is uploaded twice in each interval. */
+  readonly slowPackMs: number;
   /** The time between two rounds of erasure and retention. */
   readonly maintenanceIntervalMs: number;
   /** A backup rewrites packs before its end if `head` has this many erasures. */
@@ -39,6 +41,7 @@ export const writerLimits: WriterLimits = {
   tailAgeMsMax: DAY_MS,
   packUploadsMax: 2,
   packIntervalMs: 1_000,
+  slowPackMs: 200,
   maintenanceIntervalMs: 10 * MINUTE_MS,
   pendingErasuresMax: 20_000,
   rewriteBytesPerSecond: 32 * MiB,

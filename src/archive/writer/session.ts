@@ -64,6 +64,8 @@ export class Session {
   #sweptAtMs = -Infinity;
   /** Maintenance that is woken before this time forces no pack. */
   #nextRoundAtMs = -Infinity;
+  /** A large pack shares processor and network with the tail, whose uploads then take longer. */
+  #isPackSlow = false;
 
   constructor(options: SessionOptions) {
     const { claimed, clock, retentionMs, limits, observer } = options;
@@ -141,7 +143,8 @@ export class Session {
     if (row.after.index <= this.#packsEnd) this.#sweptEnd = 0;
     this.#count(row);
     onArchived(row.after.index - 1, row.after.appendedAt);
-    return row.after.index <= commitIndex ? 0 : begunAtMs + intervalMs - clock.monotonic();
+    if (row.after.index <= commitIndex) return 0;
+    return begunAtMs + (this.#isPackSlow ? intervalMs / 2 : intervalMs) - clock.monotonic();
   }
 
   /** Undefined if there is nothing new, or if packs come first. */
@@ -172,7 +175,16 @@ export class Session {
         onUploaded: (row: Row) => this.#count(row),
         onListed: () => this.#listed(),
       };
-      await PackRun.with(options, (run) => run.copy(source.firstIndex, lastIndex));
+      const cancel = clock.after(limits.slowPackMs, () => {
+        this.#isPackSlow = true;
+        this.#tasks.tail.wake();
+      });
+      try {
+        await PackRun.with(options, (run) => run.copy(source.firstIndex, lastIndex));
+      } finally {
+        cancel();
+        this.#isPackSlow = false;
+      }
     }
     if (this.#sweptEnd < this.#packsEnd) {
       const packsEnd = this.#packsEnd;
