@@ -266,9 +266,11 @@ describe("hosts that the HTTP API accepts", () => {
     const advertiseRpcAddr = "log-0:8400";
     const agent = await startServer(t, { bindAddr: "0.0.0.0:0", insecure: true, advertiseRpcAddr });
     const port = Number(agent.rpcAddress.split(":").at(-1));
-    const get = async (host: string, path = "/v1/offsets") => {
-      const call = request({ host: "127.0.0.1", port, path, headers: { host } });
-      call.end();
+    /** With an origin, it is a POST of that page. */
+    const get = async (host: string, path = "/v1/offsets", origin?: string) => {
+      const how = origin ? { method: "POST", headers: { host, origin } } : { headers: { host } };
+      const call = request({ host: "127.0.0.1", port, path, ...how });
+      call.end(origin && "{}");
       const [response] = (await once(call, "response")) as [IncomingMessage];
       let text = "";
       for await (const chunk of response) text += String(chunk);
@@ -281,5 +283,13 @@ describe("hosts that the HTTP API accepts", () => {
     assert.equal(status, 403);
     assert.equal((await get("balancer.example", "/readyz")).status, 200);
     assert.match(text, /the host \\"evil\.example:\d+\\" .* --http-allow-host/);
+
+    // Any machine of the network can claim a private name, so its pages only read.
+    const create = "/v1/topics?topic=a";
+    assert.equal((await get("log.local", "/v1/search", "http://log.local")).status, 200);
+    assert.equal((await get("log.local", "/v1/search", "http://evil.local")).status, 403);
+    assert.equal((await get("evil.example", "/v1/search", "http://evil.example")).status, 403);
+    assert.match((await get("log.local", create, "http://log.local")).text, /--http-allow-host/);
+    assert.equal((await get("log-0:8400", create, "http://log-0:8400")).status, 200);
   });
 });

@@ -162,7 +162,6 @@ describe("the origin and host of a request", () => {
       { origin: "https://evil.example" },
       { origin: "null" },
       { origin: `http://localhost:${server.port}` },
-      { "sec-fetch-site": "same-site", "sec-fetch-dest": "iframe" },
       { origin: "" },
       { "sec-fetch-site": "cross-site" },
       { host: "evil.example" },
@@ -194,6 +193,7 @@ describe("the origin and host of a request", () => {
       { host: "log.example:443" },
       { "sec-fetch-site": "none" },
       { "sec-fetch-site": "same-origin" },
+      { "sec-fetch-site": "same-site", "sec-fetch-dest": "iframe" },
     ];
     for (const headers of ours) {
       const answer = await server.get("/healthz", headers);

@@ -31,7 +31,7 @@ import type { StreamReceiver } from "./http2-requests.ts";
 import * as limits from "./limits.ts";
 import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
-import { handlerOf, isHealthCheck, kindOf, methodsOf, ROUTES, TOPIC_CHANGES } from "./routes.ts";
+import { handlerOf, kindOf, methodsOf, purposeOf, ROUTES, TOPIC_CHANGES } from "./routes.ts";
 import { topicIn } from "./topics.ts";
 
 export interface HttpGatewayOptions extends Partial<OriginOptions> {
@@ -184,16 +184,17 @@ class Gateway implements HttpGateway, ExchangeHost {
   }
 
   async #serve(exchange: Exchange): Promise<void> {
-    const { request, path } = exchange;
+    const { request, path, open } = exchange;
     const method = request.method ?? "";
     try {
       const isOfConsole =
         isConsolePath(path) || (this.#console !== undefined && isPlainVisit(exchange));
       // Other sites may link to the console. Its files have no data, and no CORS headers.
       if (isOfConsole) this.#originCheck.checkHost(request);
-      else exchange.headers = this.#originCheck.admit(request, isHealthCheck(method, path));
+      else
+        exchange.headers = this.#originCheck.admit(request, purposeOf(method, path), open.socket);
       if (this.closing) throw shutdownError();
-      if (exchange.open.isRefused) {
+      if (open.isRefused) {
         exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
         throw new ProglogError(
           "UNAVAILABLE",

@@ -1,5 +1,6 @@
 import assert from "node:assert/strict";
 import type { IncomingMessage } from "node:http";
+import type { Duplex } from "node:stream";
 import { describe, test } from "node:test";
 import { OriginCheck } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
@@ -11,6 +12,8 @@ function request(host: string, localAddress: string): IncomingMessage {
   return { headers, rawHeaders, socket: { localAddress } } as unknown as IncomingMessage;
 }
 
+const PLAIN = {} as Duplex;
+
 describe("hosts", () => {
   const originCheck = new OriginCheck({ allowedOrigins: [], allowedHosts: [] });
 
@@ -21,7 +24,7 @@ describe("hosts", () => {
   ];
   for (const [host, localAddress] of own) {
     test(`${host}, reached at ${localAddress}, is accepted`, () => {
-      assert.deepEqual(originCheck.admit(request(host, localAddress)), {});
+      assert.deepEqual(originCheck.admit(request(host, localAddress), "other", PLAIN), {});
     });
   }
 
@@ -33,7 +36,7 @@ describe("hosts", () => {
   ];
   for (const [host, localAddress] of foreign) {
     test(`${host}, reached at ${localAddress}, is rejected`, () => {
-      assert.throws(() => originCheck.admit(request(host, localAddress)), {
+      assert.throws(() => originCheck.admit(request(host, localAddress), "other", PLAIN), {
         code: "PERMISSION_DENIED",
       });
     });
@@ -47,7 +50,7 @@ describe("the server's own origin", () => {
     const asked = request(headers["host"] ?? "", "10.0.0.7");
     Object.assign(asked.headers, headers);
     try {
-      check.admit(asked);
+      check.admit(asked, "other", PLAIN);
       check.requireNamed(asked);
       return true;
     } catch {
@@ -77,4 +80,22 @@ describe("the server's own origin", () => {
       assert.equal(isOwn(options, { host, origin, ...more }), expected);
     });
   }
+});
+
+test("with a client certificate, a page of the same site can link to the API, but not embed it", () => {
+  const check = new OriginCheck({ allowedOrigins: [], allowedHosts: [] });
+  const admit = (mode: string, destination: string, authorized: boolean): unknown => {
+    const asked = request("localhost", "127.0.0.1");
+    asked.headers["sec-fetch-site"] = "same-site";
+    asked.headers["sec-fetch-mode"] = mode;
+    asked.headers["sec-fetch-dest"] = destination;
+    return check.admit(asked, "other", { authorized } as unknown as Duplex);
+  };
+  for (const [mode, destination] of Object.entries({ navigate: "iframe", "no-cors": "image" })) {
+    assert.throws(() => admit(mode, destination, true), { code: "PERMISSION_DENIED" });
+    assert.deepEqual(admit(mode, destination, false), {});
+  }
+  assert.deepEqual(admit("navigate", "document", true), {});
+  // Through a proxy that has a certificate, and removes `Origin`.
+  assert.deepEqual(admit("cors", "empty", true), {});
 });

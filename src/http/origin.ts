@@ -1,4 +1,6 @@
 import type { IncomingMessage } from "node:http";
+import type { Duplex } from "node:stream";
+import type { TLSSocket } from "node:tls";
 import { invalid, NOT_APPENDED_HEADER, quote } from "../api/index.ts";
 import { ProglogError } from "../base/index.ts";
 
@@ -28,6 +30,12 @@ export const PARTITIONS_HEADER = "proglog-partitions";
 const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}`;
 const PREFLIGHT_SECONDS = "600";
 
+/**
+ * Load balancers send health checks with any `Host`, so these accept all names. A search is a POST that
+ * only reads, so it is admitted wherever a GET of the same page is.
+ */
+export type RequestPurpose = "health-check" | "search" | "other";
+
 export type Headers = Readonly<Record<string, string>>;
 
 const NO_HEADERS: Headers = Object.freeze({});
@@ -55,29 +63,27 @@ export class OriginCheck {
   /**
    * Returns the CORS headers of the answer. Throws `PERMISSION_DENIED` for a request that is not
    * allowed, and `INVALID_ARGUMENT` for one with two `Host` headers, because a proxy may have
-   * checked the other one. Load balancers send health checks with any `Host`, so these
-   * accept all names.
+   * checked the other one.
    */
-  admit(request: IncomingMessage, isHealthCheck = false): Headers {
-    if (!isHealthCheck) this.checkHost(request);
+  admit(request: IncomingMessage, purpose: RequestPurpose, socket: Duplex): Headers {
+    if (purpose !== "health-check") this.checkHost(request);
     const { origin } = request.headers;
     if (origin === undefined) {
-      if (!isOfOtherPage(request)) return NO_HEADERS;
+      if (!isOfOtherPage(request, socket)) return NO_HEADERS;
       throw new ProglogError(
         "PERMISSION_DENIED",
         "requests from web pages of other sites are not allowed",
       );
     }
     if (this.#isOwn(request, origin)) return NO_HEADERS;
+    if (purpose === "search" && this.#isOfHost(request, origin)) return NO_HEADERS;
     const isNamed = this.#origins.has(origin.toLowerCase());
     if (!isNamed && !this.#origins.has("*")) {
-      throw new ProglogError(
-        "PERMISSION_DENIED",
-        `the origin ${quote(origin)} is not allowed: add it with --http-allow-origin`,
-        {
-          details: { origin },
-        },
-      );
+      const remedy = this.#isOfHost(request, origin)
+        ? "if that is a name of this server, add its host with --http-allow-host"
+        : "add it with --http-allow-origin";
+      const message = `the origin ${quote(origin)} is not allowed: ${remedy}`;
+      throw new ProglogError("PERMISSION_DENIED", message, { details: { origin } });
     }
     return {
       "access-control-allow-origin": origin,
@@ -102,10 +108,16 @@ export class OriginCheck {
    * accepts every host, DNS rebinding can fake that.
    */
   #isOwn(request: IncomingMessage, origin: string): boolean {
+    return (
+      this.#isOfHost(request, origin) && isAmong(this.#ownHosts, hostOf(request) ?? "", request)
+    );
+  }
+
+  /** Whether the page has the origin to which it sends the request. */
+  #isOfHost(request: IncomingMessage, origin: string): boolean {
     const host = hostOf(request)?.toLowerCase();
-    if (host === undefined || !isAmong(this.#ownHosts, host, request)) return false;
     const site = request.headers["sec-fetch-site"];
-    if (site !== undefined && site !== "same-origin") return false;
+    if (host === undefined || (site !== undefined && site !== "same-origin")) return false;
     if (origin === `${this.#hasTls ? "https" : "http"}://${host}`) return true;
     // Behind a proxy that terminates TLS, only the browser knows the scheme.
     return site !== undefined && origin === `https://${host}`;
@@ -142,13 +154,16 @@ function isAmong(
 
 /**
  * Whether a page of another origin has caused a request without `Origin`, as for an image or a frame. A
- * page of the same site, such as one on another port, may only link here.
+ * page of the same site, such as one on another port, may embed answers, which it cannot read. With the
+ * user's certificate it may only link here, because it can tell whether an embedded answer was an error.
  */
-function isOfOtherPage({ headers }: IncomingMessage): boolean {
+function isOfOtherPage({ headers }: IncomingMessage, socket: Duplex): boolean {
   const site = headers["sec-fetch-site"];
-  return (
-    site === "cross-site" || (site === "same-site" && headers["sec-fetch-dest"] !== "document")
-  );
+  if (site !== "same-site") return site === "cross-site";
+  // In the mode `cors` a browser sends `Origin`, so a proxy has removed it, and decides by itself.
+  const isEmbedded =
+    headers["sec-fetch-dest"] !== "document" && headers["sec-fetch-mode"] !== "cors";
+  return isEmbedded && (socket as Partial<TLSSocket>).authorized === true;
 }
 
 /** Whether it is a CORS preflight request. */

@@ -23,6 +23,7 @@ import {
   getServers,
   getStatus,
 } from "./operations.ts";
+import type { RequestPurpose } from "./origin.ts";
 import { produceRecords } from "./produce.ts";
 import { search } from "./search.ts";
 import {
@@ -80,8 +81,10 @@ export function handlerOf(route: Route, method: string): Handler | undefined {
   return method === "POST" ? route.POST : undefined;
 }
 
-export function isHealthCheck(method: string, path: string): boolean {
-  return (path === "/healthz" || path === "/readyz") && (method === "GET" || method === "HEAD");
+export function purposeOf(method: string, path: string): RequestPurpose {
+  if (path === "/v1/search") return "search";
+  const isOfHealth = path === "/healthz" || path === "/readyz";
+  return isOfHealth && (method === "GET" || method === "HEAD") ? "health-check" : "other";
 }
 
 /** The value of the header `Allow`. */
