@@ -146,7 +146,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const spans = new AppendSpans();
   let drain = (): Promise<void> => Promise.resolve();
   let collectLag = (): Promise<void> => Promise.resolve();
-  let warningsOf: ServerReport["warnings"] = () => [];
+  let warningsOf: ServerReport["warnings"] = () => Promise.resolve([]);
   let rewriteGroups: (topic: string) => Promise<boolean> = () => Promise.resolve(false);
   const { render } = telemetry;
   // Other gauges are set at once. The lag of many consumer groups takes several turns of the event loop.

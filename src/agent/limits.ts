@@ -73,6 +73,8 @@ export const leaderStatusWaitMs = 200;
 export const leaderStatusAgeMsMax = 3_000;
 /** The part of the time in which requests for the status may update the gauges of groups. */
 export const statusGroupsTimeRatio = 0.01;
+/** How long a request waits for that update. Below `leaderStatusWaitMs`, because followers wait for it too. */
+export const statusGroupsWaitMs = 100;
 /** Warnings about slow and rejected appends cover this time, in steps of this interval. */
 export const statusWindowMs = 300_000;
 export const statusSampleIntervalMs = 30_000;

@@ -43,7 +43,7 @@ export interface ClusterOptions {
   /** For the answer to `GetStatus`. */
   readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
   /** What needs attention on this server. Also for `GetStatus`. */
-  readonly warnings?: ((status: ClusterStatus) => readonly StatusWarning[]) | undefined;
+  readonly warnings?: ((status: ClusterStatus) => Promise<readonly StatusWarning[]>) | undefined;
   readonly observer: Observer;
   readonly onFailure: (error: ProglogError) => void;
   /** This server was removed from its cluster. */

@@ -52,7 +52,7 @@ export interface AgentControlDeps {
   /** Absent, or returns undefined, without the setting `archive`. */
   readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
   /** What needs attention on this server. Also for `GetStatus`. */
-  readonly warnings?: ((status: ClusterStatus) => readonly StatusWarning[]) | undefined;
+  readonly warnings?: ((status: ClusterStatus) => Promise<readonly StatusWarning[]>) | undefined;
   /** Undefined: every client has all permissions. */
   readonly gate: Gate | undefined;
   readonly observer: Observer;
@@ -260,9 +260,9 @@ export class AgentControl implements ClusterControl {
   }
 
   /** The answer to `GetStatus` as this server knows it. */
-  ownStatus(): ClusterStatus {
+  async ownStatus(): Promise<ClusterStatus> {
     const status = this.#status();
-    const warnings = this.#deps.warnings?.(status) ?? [];
+    const warnings = (await this.#deps.warnings?.(status)) ?? [];
     return warnings.length === 0 ? status : { ...status, warnings };
   }
 

@@ -47,12 +47,12 @@ export class ServerReport {
   }
 
   /** The warnings of this server, for its answer to `GetStatus`. */
-  warnings(own: ClusterStatus): StatusWarning[] {
+  async warnings(own: ClusterStatus): Promise<StatusWarning[]> {
     const { config, status, log, cluster } = this.#deps;
     // An idle log does not read its free space by itself.
     log.admission();
     cluster.replica.appends.reportTables();
-    if (own.leader === own.answeredBy) void this.#updateGroups();
+    if (own.leader === own.answeredBy) await this.#refreshGroups();
     const { readiness } = status;
     const nowMs = this.#clock.now();
     return warningsOf(own, {
@@ -69,7 +69,7 @@ export class ServerReport {
     const { leader, term, decides } = cluster.replica;
     if (leader !== undefined && !decides) await this.#leader.refresh({ leader: leader.name, term });
     // After the wait, because there may be another leader now.
-    const own = cluster.control.ownStatus();
+    const own = await cluster.control.ownStatus();
     const isLeader = own.leader === own.answeredBy;
     const ofLeader = isLeader ? own : this.#leader.of(own);
     const warnings = [...(own.warnings ?? [])];
@@ -111,7 +111,18 @@ export class ServerReport {
     return highWatermark + topicTable.appliedRecords;
   }
 
-  /** For a later answer. The time of an update grows with the groups, so the pause after it does too. */
+  /** The gauges are as old as the previous request, which may be hours ago. A slow update is for a later answer. */
+  #refreshGroups(): Promise<void> {
+    return new Promise((resolve) => {
+      const cancel = this.#clock.after(limits.statusGroupsWaitMs, resolve);
+      void this.#updateGroups().finally(() => {
+        cancel();
+        resolve();
+      });
+    });
+  }
+
+  /** The time of an update grows with the groups, so the pause after it does too. */
   async #updateGroups(): Promise<void> {
     const startedAtMs = this.#clock.monotonic();
     if (startedAtMs < this.#groupsDueAtMs) return;

@@ -9,6 +9,8 @@ import * as limits from "../limits.ts";
 import { startObservation } from "../observation.ts";
 import { LeaderStatus } from "./leader-status.ts";
 import { Readings } from "./readings.ts";
+import { ServerReport } from "./server-report.ts";
+import type { ServerReportDeps } from "./server-report.ts";
 import { differencesOf, warningsOf } from "./warnings.ts";
 import type { ServerFacts } from "./warnings.ts";
 
@@ -60,7 +62,7 @@ function server() {
     warningsOf({ ...HEALTHY, ...status }, { ...facts, ...more })
       .map(({ severity, code, message }) => `${severity} ${code}: ${message}`)
       .join("\n");
-  return { observer, clock, said };
+  return { observer, read, clock, facts, said };
 }
 
 function measure(observer: Observer, name: string, count: number, seconds: number): void {
@@ -69,7 +71,7 @@ function measure(observer: Observer, name: string, count: number, seconds: numbe
 
 describe("warnings", () => {
   test("of the cluster, the disk and the archive", () => {
-    const { said } = server();
+    const { said, facts } = server();
     const space = (freeBytes: number) => ({ space: { freeBytes, reserveBytes: GiB / 8 } });
     const readiness = { ready: false, reason: "the server is catching up" } as const;
     assert.equal(
@@ -86,7 +88,10 @@ describe("warnings", () => {
     assert.match(said({ damaged: true }), /^warning repairing: a /);
     assert.match(said({}, space(GiB)), /^warning disk-low: .* 1\.0 GiB free\. Below 128 MiB/);
     assert.match(said({}, space(0)), /^critical disk-full: .*$/);
-    assert.match(said({}, { config: { fsync: "relaxed", archiveInterval: 1 } }), /fsync-relaxed/);
+    assert.match(
+      said({}, { config: { ...facts.config, fsync: "relaxed", archiveInterval: 1 } }),
+      /fsync-relaxed/,
+    );
     assert.match(said({ archive: { ...ARCHIVE, lagMs: 71_000 } }), /archive-behind: .* 71 seconds/);
     const failing = { ...ARCHIVE, state: "retrying", problem: "no route" } as const;
     assert.match(said({ archive: failing }), /^warning archive-failing: .*: no route\.$/);
@@ -151,6 +156,14 @@ describe("warnings", () => {
     assert.equal(said(), "");
   });
 
+  test("of pages that can use a browser's certificate", () => {
+    const { said, facts } = server();
+    const of = (serverTlsCaFile: string, origin: string): string =>
+      said({}, { config: { ...facts.config, serverTlsCaFile, httpAllowOrigin: [origin] } });
+    assert.match(of("ca.pem", "*"), /^warning any-origin: a /);
+    assert.deepEqual([of("", "*"), of("ca.pem", "https://shop.example")], ["", ""]);
+  });
+
   test("of settings that differ from the leader's", () => {
     const codes = (own: Partial<ClusterStatus>): string[] =>
       [...differencesOf({ ...HEALTHY, ...own }, HEALTHY)].map(({ code }) => code);
@@ -184,6 +197,7 @@ describe("the leader's status on a follower", () => {
     assert.deepEqual([calls.length, leader.of(HEALTHY)], [2, HEALTHY]);
     const next = { ...HEALTHY, leader: "b", answeredBy: "b", term: 2 };
     assert.equal(leader.of(next), undefined);
+    assert.equal(leader.of({ ...HEALTHY, term: 2 }), undefined);
     clock.advance(limits.leaderStatusAgeMsMax);
     assert.equal(leader.of(HEALTHY), undefined);
 
@@ -201,5 +215,57 @@ describe("the leader's status on a follower", () => {
     calls[0]?.resolve({ ...HEALTHY, answeredBy: "b" });
     await asked;
     assert.equal(leader.of(HEALTHY), undefined);
+  });
+});
+
+describe("the report of a server", () => {
+  function report(own: ClusterStatus, updateGroups: (observer: Observer) => Promise<void>) {
+    const { observer, read, clock, facts } = server();
+    const replica = {
+      leader: { name: "a" },
+      term: 1,
+      decides: own.answeredBy === "a",
+      highWatermark: 7,
+      topicTable: { appliedRecords: 5 },
+      appends: { reportTables: () => undefined },
+    };
+    const ofLeader = { ...HEALTHY, archive: ARCHIVE, members: [member("a"), member("b", 19_990)] };
+    const control = { ask: () => Promise.resolve(ofLeader), ownStatus: () => Promise.resolve(own) };
+    const deps = {
+      config: facts.config,
+      status: facts,
+      log: { space: facts.space, admission: () => undefined },
+      cluster: { control, replica },
+      updateGroups: () => updateGroups(observer),
+      read,
+      clock,
+    };
+    return { made: new ServerReport(deps as unknown as ServerReportDeps), replica, clock };
+  }
+
+  test("has the present warnings of groups, and does not wait long for them", async () => {
+    const counts = [3, 0];
+    const { made, clock } = report(HEALTHY, async (observer) => {
+      const count = counts.shift();
+      await new Promise((resolve) => count === undefined || setImmediate(resolve));
+      observer.gauge("consumer_group_dead_records", count, { group: "g", topic: "t" });
+    });
+    const codes = async (): Promise<string> =>
+      (await made.warnings(HEALTHY)).map(({ code }) => code).join();
+    assert.deepEqual([await codes(), await codes()], ["dead-letters", ""]);
+    const slow = codes();
+    clock.advance(limits.statusGroupsWaitMs);
+    assert.equal(await slow, "");
+  });
+
+  test("of a follower has the leader's figures, and counts records since its own start", async () => {
+    const { made, replica } = report({ ...HEALTHY, answeredBy: "b" }, () => assert.fail());
+    replica.highWatermark += 2;
+    const { members, archive, warnings, activity } = await made.status();
+    assert.deepEqual(
+      [members.map(({ behindEntries }) => behindEntries), archive, activity.appendedRecords],
+      [[0, 10], ARCHIVE, 2],
+    );
+    assert.equal(warnings.map(({ code }) => code).join(), "archive-differs");
   });
 });

@@ -12,7 +12,10 @@ import type { Readings } from "./readings.ts";
 
 /** What a server knows besides its answer to `GetStatus`. */
 export interface ServerFacts {
-  readonly config: Pick<AgentConfig, "fsync" | "archiveInterval">;
+  readonly config: Pick<
+    AgentConfig,
+    "fsync" | "archiveInterval" | "httpAllowOrigin" | "serverTlsCaFile"
+  >;
   readonly readiness: Readiness;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
@@ -48,6 +51,7 @@ export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWar
     ...ofDisk(status, facts),
     ...ofSpeed(name, facts),
     ...ofFiles(name, facts),
+    ...ofOrigins(name, facts),
     ...(status.leader === name ? [...ofArchive(status, facts), ...ofClients(facts)] : []),
   ];
 }
@@ -193,6 +197,16 @@ function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
       `The event ${files}.refused in its log names the file and the reason.`,
     );
   }
+}
+
+/** A browser presents its certificate for the requests of any page. */
+function* ofOrigins(name: string, { config }: ServerFacts): Warnings {
+  if (config.serverTlsCaFile === "" || !config.httpAllowOrigin.includes("*")) return;
+  yield warning(
+    "any-origin",
+    `${name} allows web pages of every origin, so any page in a browser with a client certificate can act as that client.`,
+    "Replace * in --http-allow-origin by the origins of your pages.",
+  );
 }
 
 function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts): Warnings {
