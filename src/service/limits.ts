@@ -105,5 +105,5 @@ export const searchesWaitingPerSubjectMax = 64;
 export const recordRunBytesMax: number = 16 * KiB;
 /** Topics of a list whose permissions are checked in one turn of the event loop. */
 export const topicChecksPerTurn = 256;
-/** Subjects for which the server remembers the topics that lists hide from them, in a byte for each topic. */
+/** Subjects for which the server remembers the topics that lists hide from them, in up to 9 bytes for each topic. */
 export const listSubjectsMax = 64;

@@ -74,6 +74,7 @@ async function findPage(
     const topic = sorted[at] as ListedTopic;
     if (access !== undefined && ++checks % limits.topicChecksPerTurn === 0) {
       await nextTurn();
+      // The access list may have changed.
       hidden = access.hiddenAmong(sorted);
     }
     if (hidden !== undefined && access?.allows(topic.name) === false) {

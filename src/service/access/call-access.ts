@@ -9,6 +9,7 @@ import {
 } from "../../base/index.ts";
 import type { TopicLookup } from "../../base/index.ts";
 import * as limits from "../limits.ts";
+import type { HiddenTopics, SortedTopics } from "./hidden-topics.ts";
 import { OPERATIONS } from "./permissions.ts";
 import type { Action, Permission } from "./permissions.ts";
 
@@ -53,8 +54,7 @@ export interface AccessContext {
   readonly auditAll: boolean;
   /** The subjects that may consume all topics of a list. A group can have thousands, and many heartbeats. */
   consumers: WeakMap<Iterable<string>, Set<string>>;
-  /** See `hiddenAmong`; by subject. */
-  hidden: WeakMap<readonly unknown[], Map<string, Uint8Array>>;
+  hidden: HiddenTopics;
   /** Undefined until the log is open. */
   topics: TopicLookup | undefined;
   report(decision: Decision): void;
@@ -142,20 +142,10 @@ export class CallAccess {
     return this.#refusalFor(this.#permission, topic) === undefined;
   }
 
-  /**
-   * A byte for each of `topics`, which a list sets to 1 if it may not show the topic. It is kept until the
-   * access list changes, so that a client with few of 100,000 topics does not cause as many decisions each time.
-   */
-  hiddenAmong(topics: readonly unknown[]): Uint8Array {
+  /** See `HiddenTopics.marksOf`. The marks are valid until the access list changes. */
+  hiddenAmong(topics: SortedTopics): Uint8Array {
     assert(this.#permission === OPERATIONS.list, "only lists share these decisions");
-    const { hidden } = this.#context;
-    const bySubject = hidden.get(topics) ?? new Map<string, Uint8Array>();
-    const known = bySubject.get(this.caller.subject);
-    if (known !== undefined) return known;
-    if (bySubject.size === limits.listSubjectsMax) bySubject.clear();
-    const marks = new Uint8Array(topics.length);
-    hidden.set(topics, bySubject.set(this.caller.subject, marks));
-    return marks;
+    return this.#context.hidden.marksOf(this.caller.subject, topics);
   }
 
   /** Checks again what was allowed before, by default the last topic, since the policy may have changed. */

@@ -4,6 +4,7 @@ import type { Observer, TopicLookup } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { CallAccess } from "./call-access.ts";
 import type { AccessContext, Caller, Decision } from "./call-access.ts";
+import { HiddenTopics } from "./hidden-topics.ts";
 import type { Permission } from "./permissions.ts";
 
 /** Maps connections to callers. Implemented by `auth`, connected by the agent. */
@@ -40,7 +41,7 @@ export class Gate {
     this.#context = {
       auditAll: options.auditAll ?? false,
       consumers: new WeakMap(),
-      hidden: new WeakMap(),
+      hidden: new HiddenTopics(),
       topics: undefined,
       report: (decision) => this.#report(decision),
     };
@@ -78,7 +79,7 @@ export class Gate {
 
   #recheckAll(): void {
     this.#context.consumers = new WeakMap();
-    this.#context.hidden = new WeakMap();
+    this.#context.hidden = new HiddenTopics();
     for (const [id, open] of this.#open) {
       const error = open.access.refusalAfterWait();
       if (error === undefined) continue;
