@@ -33,7 +33,7 @@ export interface GroupSource extends GroupCommands {
   /** Undefined if the group is gone. */
   summary(name: string): Promise<GroupSummary | undefined>;
   readonly kind: GroupKind;
-  /** The groups that read a topic, and that the client may see. */
+  /** The groups that read a topic. The client may see those of them that are listed. */
   readersOf(topic: TopicState): Iterable<string>;
   /** The lag of a group in these topics, by their names. */
   lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>>;

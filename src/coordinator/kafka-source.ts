@@ -73,8 +73,8 @@ export class KafkaSource implements GroupSource {
     };
   }
 
-  *readersOf({ id }: TopicState): Generator<string, void> {
-    for (const name of this.#table.groupIdsIn(id)) if (this.isListed(name)) yield name;
+  readersOf({ id }: TopicState): Iterable<string> {
+    return this.#table.groupIdsIn(id);
   }
 
   async lagsOf(name: string, topics: readonly TopicState[]): Promise<ReadonlyMap<string, number>> {

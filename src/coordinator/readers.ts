@@ -19,6 +19,13 @@ export async function listReaders(
   const found: Reader[] = [];
   const incomplete: string[] = [];
   const room = new AnswerRoom();
+  // The check of a group takes longer with each of its topics.
+  const listed = new Map<string, boolean>();
+  const isListed = (source: GroupSource, group: string): boolean => {
+    const key = `${source.kind} ${group}`;
+    if (!listed.has(key)) listed.set(key, source.isListed(group));
+    return listed.get(key) === true;
+  };
   let steps = 0;
   for (const topic of topics) {
     const first = new Firsts<Reader>(limits.topicReadersListedMax, (a, b) =>
@@ -28,6 +35,7 @@ export async function listReaders(
     for (const source of sources) {
       for (const group of source.readersOf(topic)) {
         if (++steps % limits.groupElementsPerTurn === 0) await nextTurn();
+        if (!isListed(source, group)) continue;
         first.add({ topic, group, source });
         count += 1;
       }
