@@ -31,11 +31,11 @@ export {
   isClusterName,
   type IdentityRules,
 } from "./identity.ts";
-export { readAuthorities, readPair, type PemSource } from "./pem.ts";
+export { readAuthorities, readPair, type PemPair, type PemSource } from "./pem.ts";
 export { DEFAULT_MODEL } from "./policy/default-model.ts";
 export { parsePolicy, type Policy } from "./policy/policy.ts";
 export { Reloaded } from "./reloaded.ts";
 export { Passwords } from "./sasl.ts";
-export { openTlsFiles, type TlsMaterial } from "./tls.ts";
+export { isClientCertificate, openTlsFiles, type TlsMaterial } from "./tls.ts";
 export { userLine, Users } from "./users.ts";
 export { createPkcs12 } from "./pkcs12.ts";

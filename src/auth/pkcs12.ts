@@ -2,14 +2,8 @@
  * Writes a PKCS #12 file (RFC 7292), in which browsers import a certificate with its key. Node encrypts
  * the key (PBES2 with AES-256); this file adds the container and its HMAC-SHA-256.
  */
-import {
-  createHash,
-  createHmac,
-  createPrivateKey,
-  randomBytes,
-  X509Certificate,
-} from "node:crypto";
-import type { KeyPairPem } from "./issue-certificate.ts";
+import { createHash, createHmac, randomBytes } from "node:crypto";
+import type { PemPair } from "./pem.ts";
 
 const TAG = {
   integer: 0x02,
@@ -41,23 +35,16 @@ const SHA256_BLOCK_BYTES = 64;
 /** Tells the key of the MAC from other derived keys (appendix B.3). */
 const MAC_PURPOSE = 3;
 
-const CERTIFICATE = /-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g;
-
 export interface Pkcs12 {
   readonly bytes: Buffer;
   /** Random. */
   readonly password: string;
 }
 
-/** `pair.cert` may go on with intermediate certificates. `label` is the name that a browser shows. */
-export function createPkcs12(pair: KeyPairPem, label: string): Pkcs12 {
+/** `label` is the name that a browser shows. */
+export function createPkcs12(pair: PemPair, label: string): Pkcs12 {
   const password = randomBytes(PASSWORD_BYTES).toString("hex");
-  const certificates = (pair.cert.match(CERTIFICATE) ?? []).map(
-    (pem) => new X509Certificate(pem).raw,
-  );
-  const keyId = createHash("sha256")
-    .update(certificates[0] ?? "")
-    .digest();
+  const keyId = createHash("sha256").update(pair.certificate.raw).digest();
   // These tie the key to the first certificate.
   const attributes = der(
     TAG.set,
@@ -67,11 +54,11 @@ export function createPkcs12(pair: KeyPairPem, label: string): Pkcs12 {
       // DER orders the elements of a set by their bytes.
     ].sort((a, b) => a.compare(b)),
   );
-  const certificateBags = certificates.map((raw, at) => {
+  const certificateBags = [pair.certificate, ...pair.chain].map(({ raw }, at) => {
     const bag = sequence(oid("x509Certificate"), der(TAG.explicit0, der(TAG.octets, raw)));
     return sequence(oid("certBag"), der(TAG.explicit0, bag), ...(at === 0 ? [attributes] : []));
   });
-  const key = createPrivateKey(pair.key).export({
+  const key = pair.key.export({
     type: "pkcs8",
     format: "der",
     cipher: "aes-256-cbc",

@@ -75,11 +75,20 @@ function checkValidity(file: string, certificate: X509Certificate, nowMs: number
   if (nowMs > Date.parse(validTo)) throw invalid(`${file} expired on ${validTo}`);
 }
 
-function checkUsage(file: string, certificate: X509Certificate, role: TlsRole): void {
+/** Whether a client can present it. */
+export function isClientCertificate(certificate: X509Certificate): boolean {
+  return !certificate.ca && isValidFor(certificate, [CLIENT_AUTH]);
+}
+
+function isValidFor(certificate: X509Certificate, needed: readonly string[]): boolean {
   // Despite its name, this property has the extended key usages. Without any, a certificate is
   // valid for all uses.
   const usages = certificate.keyUsage as string[] | undefined;
-  if (usages === undefined || USAGES[role].every((usage) => usages.includes(usage))) return;
+  return usages === undefined || needed.every((usage) => usages.includes(usage));
+}
+
+function checkUsage(file: string, certificate: X509Certificate, role: TlsRole): void {
+  if (isValidFor(certificate, USAGES[role])) return;
   const ends = role === "server" ? "servers" : "both ends of a connection";
   throw invalid(`${file} has a certificate that is not valid for ${ends}`);
 }

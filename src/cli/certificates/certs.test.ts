@@ -61,6 +61,11 @@ describe("certs", () => {
       assert.equal((await certs("browser", "--name", "ca")).code, 78);
       await certs("issue", "--kind", "client", "--name", "a b");
       const read = (name: string): string => readFileSync(join(dir, name), "utf8");
+      await certs("issue", "--kind", "server", "--name", "localhost");
+      for (const end of [".pem", "-key.pem"]) writeFileSync(join(dir, `x${end}`), read(`ca${end}`));
+      for (const name of ["localhost", "x"]) {
+        assert.match((await certs("browser", "--name", name)).stderr, /not a client's certificate/);
+      }
       // As with an intermediate certificate.
       writeFileSync(join(dir, "a_b.pem"), read("a_b.pem") + read("ca.pem"));
       await certs("browser", "--name", "a b");
@@ -73,6 +78,8 @@ describe("certs", () => {
         });
       const blocks = open(password).stdout.match(/-----BEGIN[^]+?END [A-Z ]+-----\n/g);
       assert.equal(blocks?.join(""), read("a_b.pem") + read("a_b-key.pem"));
+      // Some importers find the certificate of a key only by this attribute.
+      assert.equal(open(password).stdout.match(/localKeyID/g)?.length, 2);
       assert.match(open("wrong").stderr, /mac verify error/i);
     },
   );

@@ -4,12 +4,13 @@ import {
   ANY_PEER,
   createAuthority,
   createPkcs12,
+  isClientCertificate,
   isClientName,
   readPair,
   isClusterName,
   issueCertificate,
 } from "../../auth/index.ts";
-import type { IssueOptions, KeyPairPem } from "../../auth/index.ts";
+import type { IssueOptions, KeyPairPem, PemPair } from "../../auth/index.ts";
 import { ProglogError } from "../../base/index.ts";
 import { hostsForCertificate } from "./hosts.ts";
 
@@ -80,7 +81,13 @@ export async function writeBrowserFile(folder: string, name: string): Promise<Br
   }
   const fileName = name.replaceAll(NOT_IN_FILE_NAMES, "_");
   const advice = "create one with proglog certs issue --kind client";
-  const pair = await readFiles(filesOf(folder, fileName), "the client's certificate", advice);
+  const files = filesOf(folder, fileName);
+  const pair = await readFiles(files, "the client's certificate", advice);
+  // Where file names ignore case, the name `CA` finds the authority.
+  if (!isClientCertificate(pair.certificate)) {
+    const message = `${files.cert} is not a client's certificate, and its key does not belong in a browser: ${advice}`;
+    throw new ProglogError("CONFIGURATION", message);
+  }
   const { bytes, password } = createPkcs12(pair, `proglog ${name}`);
   const file = path.join(folder, `${fileName}.p12`);
   try {
@@ -117,7 +124,7 @@ async function issue(
   options: Omit<IssueOptions, "authority">,
 ): Promise<CertificateFiles> {
   const advice = "create one with proglog certs init";
-  const authority = await readFiles(filesOf(folder, AUTHORITY), "the authority", advice);
+  const { pem: authority } = await readFiles(filesOf(folder, AUTHORITY), "the authority", advice);
   return write(filesOf(folder, fileName), await issueCertificate({ ...options, authority }));
 }
 
@@ -129,10 +136,10 @@ async function readFiles(
   { cert, key }: CertificateFiles,
   what: string,
   advice: string,
-): Promise<KeyPairPem> {
+): Promise<PemPair> {
   try {
     const [certificate, privateKey] = [await readFile(cert), await readFile(key)];
-    return readPair({ name: cert, bytes: certificate }, { name: key, bytes: privateKey }).pem;
+    return readPair({ name: cert, bytes: certificate }, { name: key, bytes: privateKey });
   } catch (cause) {
     const { message } = ProglogError.from(cause);
     const sentence = `${what} cannot be read: ${message}; ${advice}`;
