@@ -120,27 +120,46 @@ p, root, *, consume
 p, alice, news, consume
 p, alice, drafts, produce
 p, alice, drafts, administer
+p, alice, inbox, produce
+p, ops, default, administer
+p, watcher, default, monitor
+p, writer, *, produce
 `;
 
 test("a client sees its own permissions, topics and groups, also at a follower", async (t) => {
-  const { as, events, policyFiles } = await startGuarded(t, POLICY, { servers: 2 });
+  const { as, cluster, events, policyFiles } = await startGuarded(t, POLICY, { servers: 2 });
   const [root, alice, stranger] = [await as("root"), await as("alice"), await as("stranger")];
   const get = async <T>(client: GuardedClient, path: string): Promise<T> =>
     JSON.parse((await client.http(`GET ${path}`)).text) as T;
   const none = { produce: false, consume: false, administer: false, change_groups: false };
-  assert.deepEqual(await get(alice, "/v1/permissions?topics=news,drafts,salaries"), {
+  assert.deepEqual(await get(alice, "/v1/permissions?topics=news,drafts,inbox,salaries"), {
     subject: "alice",
     monitor: false,
     create_topics: true,
     topics: [
       { topic: "news", ...none, consume: true, change_groups: true },
       { topic: "drafts", ...none, produce: true, administer: true },
+      { topic: "inbox", ...none, produce: true },
       { topic: "salaries", ...none },
     ],
   });
   const ofStranger = { subject: "stranger", monitor: false, create_topics: false, topics: [] };
   assert.deepEqual(await get(stranger, "/v1/permissions"), ofStranger);
-  assert.ok((await get<{ monitor: boolean }>(root, "/v1/permissions")).monitor);
+  const ofNews = "/v1/permissions?topics=news";
+  assert.deepEqual(await get(await as("watcher"), ofNews), {
+    subject: "watcher",
+    monitor: true,
+    create_topics: false,
+    topics: [{ topic: "news", ...none }],
+  });
+  const topicsOf = async (name: string, path: string): Promise<unknown> =>
+    (await get<{ topics: unknown }>(await as(name), path)).topics;
+  assert.deepEqual(await topicsOf("ops", ofNews), [
+    { topic: "news", ...none, administer: true, change_groups: true },
+  ]);
+  assert.deepEqual(await topicsOf("writer", "/v1/permissions?topics=__proglog_groups"), [
+    { topic: "__proglog_groups", ...none },
+  ]);
   assert.deepEqual(
     events.filter(({ event }) => event === "access.denied"),
     [],
@@ -149,6 +168,12 @@ test("a client sees its own permissions, topics and groups, also at a follower",
   for (const name of ["news", "salaries"]) {
     await root.http(`POST /v1/topics?topic=${name}`, {});
     await root.http(`POST /v1/work?topic=${name}&group=index`, {});
+  }
+  // With TLS, a page without it is not the server's own, whatever its host and port.
+  const { rpcAddress } = cluster.agents.find(({ replica }) => !replica.isLeading) ?? assert.fail();
+  for (const [scheme, status] of Object.entries({ https: 200, http: 403 })) {
+    const headers = { origin: `${scheme}://${rpcAddress}` };
+    assert.equal((await root.http("POST /v1/search", {}, headers)).status, status);
   }
   await commit(root.kafka, "both", { news: 0, salaries: 0 });
   const readers = async (client: GuardedClient): Promise<string[]> => {

@@ -29,7 +29,7 @@ export interface GuardedClient {
   grpc(path: string, request: Buffer): Promise<Answered>;
   control(name: ControlMethodName, request?: object): Promise<Answered>;
   /** `route`: for example `GET /v1/topics`. */
-  http(route: string, body?: object): Promise<Answered>;
+  http(route: string, body?: object, headers?: Record<string, string>): Promise<Answered>;
 }
 
 export interface GuardedOptions {
@@ -96,9 +96,9 @@ export async function startGuarded(
           CLUSTER_METHODS[method].path,
           CONTROL_METHODS[method].encodeRequest({ log: "", ...asked } as never),
         ),
-      http: async (route, body) => {
+      http: async (route, body, headers = {}) => {
         const [method, path] = route.split(" ");
-        const asked = request(`https://${rpcAddress}${path}`, { method, agent }).end(
+        const asked = request(`https://${rpcAddress}${path}`, { method, agent, headers }).end(
           JSON.stringify(body),
         );
         const [response] = (await once(asked, "response")) as [IncomingMessage];
