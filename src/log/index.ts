@@ -40,7 +40,13 @@ export {
 export { diskFull } from "./disk/disk-errors.ts";
 export type { Disk, DiskFile, DurableWriter } from "./disk/disk.ts";
 export { overlayDisk } from "./disk/overlay-disk.ts";
-export { realDisk, syncDirectory, syncDirectorySync } from "./disk/real-disk.ts";
+export {
+  giveToOwner,
+  ownersDisk,
+  realDisk,
+  syncDirectory,
+  syncDirectorySync,
+} from "./disk/real-disk.ts";
 export type { Control, SideState } from "./format/control-entries.ts";
 export { withoutRemoved } from "./format/emptied-entries.ts";
 export { checkFeatureLevel, ENTRY_HEADER_BYTES, FENCE_BYTES } from "./format/entry.ts";

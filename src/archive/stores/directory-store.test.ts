@@ -3,6 +3,7 @@ import * as fs from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { makeFolder } from "../../../test/support/program.ts";
+import { isRoot, skipUnless } from "../../../test/support/require.ts";
 import { systemClock } from "../../base/index.ts";
 import { keysIn, read, testWriting, text } from "../testing/store-contract.ts";
 import { fileError } from "./files.ts";
@@ -28,6 +29,23 @@ describe("a directory as a store", () => {
     if (process.platform === "win32") return;
     for (const name of ["", ...names]) assert.equal(fs.statSync(join(root, name)).mode & 0o027, 0);
   });
+
+  test(
+    "what root writes gets the owner of the archive",
+    skipUnless(isRoot(), "root"),
+    async (t) => {
+      const root = makeFolder(t);
+      fs.chownSync(root, 1234, 5678);
+      const store = openStore(root, { env });
+      await store.put("tail/1/a", text("a"));
+      await store.swap("head", Buffer.from("1"), undefined);
+      const owners = fs.readdirSync(root, { recursive: true, encoding: "utf8" }).map((name) => {
+        const { uid, gid } = fs.statSync(join(root, name));
+        return `${uid}:${gid}`;
+      });
+      assert.deepEqual(owners, Array(4).fill("1234:5678"));
+    },
+  );
 
   test("the highest number counts if a crash has left older heads", async (t) => {
     const root = makeFolder(t);

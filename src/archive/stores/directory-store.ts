@@ -2,17 +2,9 @@ import { createHash, randomUUID } from "node:crypto";
 import * as fs from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
 import { assert, type Clock, printable, ProglogError } from "../../base/index.ts";
-import { syncDirectory } from "../../log/index.ts";
+import { giveToOwner, ownersDisk, realDisk, syncDirectory } from "../../log/index.ts";
 import { bodyOf, checkedChunks } from "./body.ts";
-import {
-  DIRECTORY_MODE,
-  errnoOf,
-  FILE_MODE,
-  fileChunks,
-  fileError,
-  rangeIn,
-  unlessMissing,
-} from "./files.ts";
+import { errnoOf, FILE_MODE, fileChunks, fileError, rangeIn, unlessMissing } from "./files.ts";
 import { partialFileAgeMsMax, replacedReadsMax } from "./limits.ts";
 import type {
   CallOptions,
@@ -37,7 +29,8 @@ interface Numbered {
 
 /**
  * Objects as files. The directory is created at the first write; its parent must exist, as a bucket
- * must.
+ * must. What root writes into it gets its owner: a take-over runs as root, and the server that
+ * continues the archive has a user of its own.
  *
  * A file system has no conditional rename, but `link` fails if the name exists. So `swap` writes
  * `head.<n+1>`, and the highest number counts. Only keys without a folder can be swapped.
@@ -247,6 +240,7 @@ export class DirectoryStore implements ObjectStore {
     try {
       const file = await fs.open(partial, "wx", FILE_MODE);
       try {
+        await giveToOwner(file.fd, this.#root);
         for await (const chunk of checkedChunks(key, body, signal)) await file.writeFile(chunk);
         await file.datasync();
       } finally {
@@ -275,9 +269,7 @@ export class DirectoryStore implements ObjectStore {
     if ((await fs.stat(folder).catch(unlessMissing)) !== undefined) return;
     if (folder === this.#root) await this.#namesAtTop();
     else await this.#makeFolder(dirname(folder));
-    await fs.mkdir(folder, DIRECTORY_MODE).catch((error: unknown) => {
-      if (errnoOf(error) !== "EEXIST") throw error;
-    });
+    await (folder === this.#root ? realDisk : ownersDisk).makeDirectory(folder);
     await syncDirectory(dirname(folder));
   }
 

@@ -7,7 +7,6 @@ import { throwIfAborted } from "./retry.ts";
 
 /** Like a data directory: for the owner and the group only. */
 export const FILE_MODE = 0o640;
-export const DIRECTORY_MODE = 0o750;
 
 const NEEDS_OPERATOR: Readonly<Record<string, string>> = {
   EACCES: "permission is denied",

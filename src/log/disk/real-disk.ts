@@ -58,19 +58,23 @@ export const realDisk: Disk = {
 
 /**
  * The disk for commands on the directory of a stopped server. If root runs such a command, new
- * files and folders get the owner of their directory; otherwise a server with its own user could not open them.
+ * files and folders get the owner of their directory; otherwise a server with its own user could
+ * not open them.
  */
 export const ownersDisk: Disk = {
   ...realDisk,
   async open(path, mode) {
     const descriptor = await openFile(path, mode);
     const isNew = mode === "create" || mode === "replace";
-    if (isNew && process.geteuid?.() === 0) await giveToOwner(descriptor, dirname(path));
+    if (isNew) await giveToOwner(descriptor, dirname(path));
     return new RealFile(path, descriptor, mode !== "read");
   },
-  makeDirectory: (directory) =>
-    makeDirectory(directory, process.geteuid?.() === 0 ? giveFolderToOwner : undefined),
+  makeDirectory: (directory) => makeDirectory(directory, isRoot() ? giveFolderToOwner : undefined),
 };
+
+function isRoot(): boolean {
+  return process.geteuid?.() === 0;
+}
 
 async function openFile(path: string, mode: keyof typeof FLAGS): Promise<number> {
   try {
@@ -83,10 +87,11 @@ async function openFile(path: string, mode: keyof typeof FLAGS): Promise<number>
 }
 
 /**
- * Changes the owner. Errors are ignored, because root may not be allowed to do this, as on NFS with
- * `root_squash`.
+ * Gives a new file of root the owner of a directory. Errors are ignored, because root may not be
+ * allowed to do this, as on NFS with `root_squash`.
  */
-async function giveToOwner(descriptor: number, directory: string): Promise<void> {
+export async function giveToOwner(descriptor: number, directory: string): Promise<void> {
+  if (!isRoot()) return;
   const { uid, gid } = await stat(directory);
   // A file with a second name may belong to root; the owner of the directory could have linked it
   // there.
