@@ -57,6 +57,14 @@ export function openStore(location: string, options: StoreOptions): ObjectStore 
         "Use s3://BUCKET/PREFIX or a directory; the URL of an S3 server belongs in AWS_ENDPOINT_URL",
     );
   }
+  // A backup would otherwise create a directory with this name.
+  if (/\.(tar\.(gz|bz2|xz|zst|lz4)|tgz|zip)$/i.test(location)) {
+    throw new ProglogError(
+      "CONFIGURATION",
+      `${printable(location)} names a compressed file, which proglog neither writes nor reads. ` +
+        "Use FILE.tar. To compress a backup, use a pipe: proglog backup - | gzip > FILE.tar.gz",
+    );
+  }
   return storeKind(location) === "tar"
     ? new TarReader(location)
     : new DirectoryStore(location, clock);

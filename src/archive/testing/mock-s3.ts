@@ -1,5 +1,6 @@
 import { once } from "node:events";
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import * as https from "node:https";
 import type { AddressInfo } from "node:net";
 import type { TestContext } from "node:test";
 
@@ -15,20 +16,26 @@ export interface MockS3 {
 }
 
 /** An HTTP server with given replies, for the faults that a real S3 server does not show on demand. */
-export async function startMockS3(t: TestContext): Promise<MockS3> {
+export async function startMockS3(
+  t: TestContext,
+  tls?: { cert: string; key: string },
+): Promise<MockS3> {
   const requests: IncomingMessage[] = [];
   let replies: Reply[] = [];
   const answer = (request: IncomingMessage, response: ServerResponse): void => {
     requests.push(request);
     (replies.length > 1 ? replies.shift() : replies[0])?.(response, request);
   };
-  const server = createServer(answer).on("checkContinue", answer).listen(0, "127.0.0.1");
+  const server = tls === undefined ? createServer(answer) : https.createServer(tls, answer);
+  server.on("checkContinue", answer).listen(0, "127.0.0.1");
   t.after(() => {
-    server.close().closeAllConnections();
+    server.close();
+    server.closeAllConnections();
   });
   await once(server, "listening");
+  const scheme = tls === undefined ? "http" : "https";
   const env = {
-    AWS_ENDPOINT_URL: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
+    AWS_ENDPOINT_URL: `${scheme}://127.0.0.1:${(server.address() as AddressInfo).port}`,
     AWS_ACCESS_KEY_ID: "key",
     AWS_SECRET_ACCESS_KEY: MOCK_SECRET,
   };

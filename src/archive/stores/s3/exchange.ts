@@ -24,8 +24,10 @@ export interface Answer {
   discard(): void;
 }
 
-/** Node's codes for a certificate that is not trusted, and for a server without TLS. */
-const TLS_PROBLEM = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY|^EPROTO$|^ERR_SSL_WRONG_VERSION/;
+/** Node's codes for a certificate that is not trusted, and for a failed handshake. */
+const TLS_PROBLEM = /CERT|SELF_SIGNED|UNABLE_TO_VERIFY|^EPROTO$/;
+/** OpenSSL's reasons if the answer is plain HTTP. They differ between its versions. */
+const NO_TLS = /wrong version number|packet length too long/;
 
 export class HttpClient {
   readonly #clock: Clock;
@@ -204,6 +206,10 @@ class Exchange {
     const { code = "", message } = cause as NodeJS.ErrnoException;
     const reason = printable(message.trim() || code);
     const server = `the S3 server ${this.#outgoing.url.origin}`;
+    if (NO_TLS.test(message)) {
+      const text = `${server} does not answer with TLS. Check its port, or use http:// in the endpoint`;
+      return new ProglogError("CONFIGURATION", text);
+    }
     if (!TLS_PROBLEM.test(code)) {
       return new ProglogError("UNAVAILABLE", `the connection to ${server} failed: ${reason}`);
     }

@@ -98,6 +98,8 @@ describe("the address of an S3 store", () => {
       ["s3:/bucket", {}, /not the place of an archive/],
       ["", {}, /not the place of an archive/],
       ["-", {}, /standard input/],
+      ["a.tar.gz", {}, /compressed file/],
+      ["a.tgz", {}, /compressed file/],
     ];
     for (const [location, more, message] of cases) {
       const open = (): unknown => openStore(location, { env: { ...env, ...more } });
@@ -157,6 +159,21 @@ describe("the S3 client", () => {
     await assert.rejects(store.get("head"), {
       code: "CONFIGURATION",
       message: /Check the endpoint/,
+    });
+  });
+
+  test("a failed listing names the archive, not the key of a probe", async (t) => {
+    const { s3, store } = await setUp(t);
+    s3.replyWith(refuse(404, "NoSuchBucket"));
+    await assert.rejects(checkConditions(store), { message: /^listing s3:..bucket.shop failed/ });
+  });
+
+  test("https:// for a server without TLS says so", async (t) => {
+    const { env } = await startMockS3(t);
+    const endpoint = env["AWS_ENDPOINT_URL"]?.replace("http:", "https:");
+    await assert.rejects(openStore("s3://bucket", { env, endpoint }).get("head"), {
+      code: "CONFIGURATION",
+      message: /does not answer with TLS\. Check its port, or use http:/,
     });
   });
 

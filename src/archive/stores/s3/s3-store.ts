@@ -74,7 +74,7 @@ export class S3Store implements ObjectStore {
   }
 
   async *list(prefix: string, { signal }: CallOptions = {}): AsyncGenerator<ListedObject> {
-    const action = `listing ${this.#nameOf(prefix)}`;
+    const action = `listing ${this.location}`;
     const wholePrefix = this.#address.prefix + prefix;
     // XML cannot hold every character of a key.
     const base = { "list-type": "2", "encoding-type": "url", prefix: wholePrefix };
