@@ -116,6 +116,16 @@ export function pointJson(point: { readonly index: number; readonly appendedAt: 
   return { index: point.index, time: timeText(point.appendedAt) };
 }
 
+/** A location for a suggested command. Without its S3 options, that command would contact Amazon. */
+export function locationWords(location: string, options: StoreChoice): string {
+  const flags = Object.entries({
+    "--archive-endpoint": options.archiveEndpoint,
+    "--archive-region": options.archiveRegion,
+    "--archive-credentials": options.archiveCredentials,
+  }).flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]));
+  return [location, ...(storeKind(location) === "s3" ? flags : [])].map(shellWord).join(" ");
+}
+
 /** The text as one word of a shell command. */
 export function shellWord(text: string): string {
   return /^[\w.:/@+-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;

@@ -1,12 +1,15 @@
 import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
 import { appendFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import { promisify } from "node:util";
 import { until } from "../../../test/support/cluster.ts";
 import { credentials } from "../../../test/support/credentials.ts";
 import { startGuarded } from "../../../test/support/guarded-cluster.ts";
-import { makeFolder } from "../../../test/support/program.ts";
-import { runCli, succeeds } from "../../../test/support/server.ts";
+import { cleanEnvironment, makeFolder } from "../../../test/support/program.ts";
+import { CLI, runCli, succeeds } from "../../../test/support/server.ts";
+import { refuse, startMockS3 } from "../../archive/testing/mock-s3.ts";
 import { startTestServer } from "../../testing/index.ts";
 
 const countIn = async (dataDir: string): Promise<number> =>
@@ -38,6 +41,26 @@ describe("backups of a cluster", () => {
     await until(async () => (await runCli(backup, { env })).code === 0, "the backup stays denied");
     await succeeds(["restore", join(folder, "a.tar"), "--data-dir", join(folder, "data")]);
     assert.equal(await countIn(join(folder, "data")), 1);
+  });
+
+  test("an HTTPS endpoint gets a request only if its authority is trusted", async (t) => {
+    const { authority, server } = await credentials();
+    const s3 = await startMockS3(t, server);
+    s3.replyWith(refuse(404, "NoSuchBucket"));
+    const args = ["archive", "status", "s3://bucket/a"];
+    const untrusted = await runCli(args, { env: s3.env });
+    assert.match(untrusted.stderr, /TLS with .* failed: .*NODE_EXTRA_CA_CERTS/);
+    assert.deepEqual([untrusted.code, s3.requests.length], [78, 0]);
+    // Node reads the variable only at its start.
+    const caFile = join(makeFolder(t), "ca.pem");
+    writeFileSync(caFile, authority.cert);
+    const env = cleanEnvironment({ ...s3.env, NODE_EXTRA_CA_CERTS: caFile });
+    const trusted = promisify(execFile)(
+      process.execPath,
+      [...CLI, ...args, "--archive-endpoint", s3.env["AWS_ENDPOINT_URL"] ?? ""],
+      { env },
+    );
+    await assert.rejects(trusted, { stderr: /NoSuchBucket/ });
   });
 
   test("a recovered and a restored cluster take the continuous archive over", async (t) => {

@@ -8,13 +8,16 @@ import { packed } from "../../../test/support/compressed.ts";
 import { commitOffsets } from "../../../test/support/consumer-groups.ts";
 import { KafkaClient } from "../../../test/support/kafka-client.ts";
 import { makeFolder } from "../../../test/support/program.ts";
+import { isRoot, skipUnless } from "../../../test/support/require.ts";
 import { runCli, succeeds } from "../../../test/support/server.ts";
 import { refuse, reply, startMockS3 } from "../../archive/testing/mock-s3.ts";
 import { PRODUCE } from "../../kafka/messages/index.ts";
 import { startTestServer, type TestServer } from "../../testing/index.ts";
 import type { Host } from "../host.ts";
 import { main } from "../program.ts";
+import { locationWords } from "./archive-work.ts";
 
+const DAY_MS = 86_400_000;
 const ORDERS = ["0", "1", "2", "3", "4"];
 
 /** A server whose topic `orders` has five records, and paths in a folder of the test. */
@@ -157,6 +160,59 @@ describe("backup and restore", () => {
     );
     assert.equal((await runCli(["log", "import", "-a", server.address], { env, input })).code, 0);
     assert.equal((await recordsOf(server, "orders")).length, ORDERS.length);
+  });
+
+  test("--retention deletes the records that only an earlier time needs", async (t) => {
+    const now = Date.now.bind(Date);
+    const past = t.mock.method(Date, "now", () => now() - 2 * DAY_MS);
+    const { server, orders, at, run, json, fails } = await setUp(t);
+    await run("topic", "create", "gone");
+    await server
+      .client()
+      .topic("gone")
+      .produce({ value: "expired ".repeat(10_000) });
+    const { index } = await json("backup", at("backup"));
+    await run("topic", "delete", "gone");
+    await run("backup", at("backup"));
+    past.mock.restore();
+    await orders.produce({ value: "5" });
+    const isKeptBy = async (retention: string): Promise<boolean> => {
+      await run("backup", at("backup"), "--retention", retention);
+      const packs = fs.readdirSync(at("backup/packs"));
+      return packs.some((name) => fs.readFileSync(at(`backup/packs/${name}`)).includes("expired"));
+    };
+    assert.deepEqual([await isKeptBy("3d"), await isKeptBy("1d")], [true, false]);
+    const restore = ["restore", at("backup"), "--data-dir", at("data")];
+    await fails(1, /nearest exact target/, ...restore, "--to-index", String(index));
+    await run(...restore);
+    assert.match(await run("log", "export", at("data"), "-t", "orders"), /^(.+\n){6}$/);
+  });
+
+  test(
+    "what root restores gets the owner of the directory",
+    skipUnless(isRoot(), "root"),
+    async (t) => {
+      const { at, run } = await setUp(t);
+      await run("backup", at("backup"));
+      fs.mkdirSync(at("data"));
+      fs.chownSync(at("data"), 1234, 5678);
+      await run("restore", at("backup"), "--data-dir", at("data"));
+      const names = fs.readdirSync(at("data"), { recursive: true, encoding: "utf8" });
+      assert.ok(names.includes(join("logs", "default")));
+      for (const name of names) {
+        const { uid, gid } = fs.lstatSync(at(`data/${name}`));
+        assert.deepEqual([uid, gid], [1234, 5678], name);
+      }
+    },
+  );
+
+  test("a suggested command has the S3 options of this one", () => {
+    const options = { archiveEndpoint: "https://{bucket}.example", archiveRegion: "eu" };
+    assert.equal(
+      locationWords("s3://bucket/a b", options),
+      "'s3://bucket/a b' --archive-endpoint 'https://{bucket}.example' --archive-region eu",
+    );
+    assert.equal(locationWords("/backup", options), "/backup");
   });
 
   test("a damaged, cut or missing object fails, and no server starts from the directory", async (t) => {

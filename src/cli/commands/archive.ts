@@ -5,10 +5,10 @@ import type { ArchiveDescription } from "../../archive/index.ts";
 import {
   addStoreOptions,
   locationOf,
+  locationWords,
   pointJson,
   pointText,
   reachStore,
-  shellWord,
   withProgress,
 } from "../archive/archive-work.ts";
 import type { StoreChoice } from "../archive/archive-work.ts";
@@ -152,6 +152,6 @@ async function takeOver(
   out.line(
     `the archive belongs to the cluster ${clusterId} now, and ends at index ${archivedIndex}`,
   );
-  out.line(`start the server with --archive ${shellWord(location)}`);
+  out.line(`start the server with --archive ${locationWords(location, options)}`);
   return undefined;
 }

@@ -13,11 +13,11 @@ import type { ClusterClient } from "../../client/index.ts";
 import {
   addStoreOptions,
   locationOf,
+  locationWords,
   noticeRetry,
   pointJson,
   pointText,
   reachStore,
-  shellWord,
   withProgress,
 } from "../archive/archive-work.ts";
 import type { StoreChoice } from "../archive/archive-work.ts";
@@ -72,7 +72,7 @@ async function backUp(
     throw new ProglogError("INVALID_ARGUMENT", message);
   }
   const whenInterrupted = isTar
-    ? "The tar file is not a backup: run the command again"
+    ? "No backup was made: run the command again"
     : "Earlier backups are intact: run the command again to continue";
   const summary = await withProgress(context, whenInterrupted, async (show) => {
     const { signal } = context;
@@ -96,7 +96,7 @@ async function backUp(
     await tar.finish();
     return written;
   });
-  report(context, location, summary);
+  report(context, location, options, summary);
   return undefined;
 }
 
@@ -149,7 +149,12 @@ function outputClosed({ out }: Context): ProglogError {
   return out.failure ?? new ProglogError("STORAGE_FAILED", message);
 }
 
-function report(context: Context, location: string, summary: BackupSummary): void {
+function report(
+  context: Context,
+  location: string,
+  options: StoreChoice,
+  summary: BackupSummary,
+): void {
   const { lastIndex: index, lastAppendedAt: appendedAt, ...figures } = summary;
   const { entries, uploadedBytes, totalBytes, rewrittenPacks, expiredPacks } = figures;
   for (const { fromIndex, toIndex } of figures.gaps) {
@@ -169,7 +174,7 @@ function report(context: Context, location: string, summary: BackupSummary): voi
           : [
               `erasure and retention rewrote ${counted(rewrittenPacks, "object")}, and deleted ${expiredPacks}`,
             ]),
-        `to check it: proglog archive verify ${location === "-" ? "FILE.tar" : shellWord(location)}`,
+        `to check it: proglog archive verify ${location === "-" ? "FILE.tar" : locationWords(location, options)}`,
       ];
   for (const line of lines) (location === "-" ? context.terminal : context.out).line(line);
 }

@@ -6,6 +6,7 @@ import { parseMoment } from "../../base/index.ts";
 import {
   addStoreOptions,
   locationOf,
+  locationWords,
   pointJson,
   pointText,
   reachStore,
@@ -100,7 +101,7 @@ async function restore(
     out.json({ dataDir, ...pointJson(restored), clusterId, tookOver: takeOver });
     return undefined;
   }
-  const archive = takeOver ? ` --archive ${shellWord(location)}` : "";
+  const archive = takeOver ? ` --archive ${locationWords(location, options)}` : "";
   out.line(
     `restored everything up to ${pointText(restored)}; the id of the new cluster is ${clusterId}`,
   );
