@@ -10,7 +10,9 @@ const HOSTS = ["localhost", "127.0.0.1", "::1"];
 const DAYS = 90;
 /** The cluster name in the certificates of the servers. */
 const DEV_CLUSTER_NAME = "proglog";
-const POLICY = "p, root, *, produce\np, root, *, consume\np, root, *, administer\n";
+const POLICY = ["produce", "consume", "administer", "backup"]
+  .map((action) => `p, root, *, ${action}\n`)
+  .join("");
 
 /** The settings for the files of `dev --secure`, and the options with which clients use them. */
 export interface DevSecurity {
