@@ -27,8 +27,8 @@ interface Search {
   /** Receives each entry. Returns true to end the search. */
   readonly take: (entry: Entry) => boolean;
   readonly hasSome: () => boolean;
-  /** Whether the requested data is in this damaged range. */
-  readonly isLost: (range: DamagedRange) => boolean;
+  /** Whether the requested data is in this damaged range. Without it, the search passes over damage. */
+  readonly isLost?: (range: DamagedRange) => boolean;
   readonly chunkBytes: number;
   /** Search all entries, not only records of `default`. */
   readonly forEntries?: boolean;
@@ -129,7 +129,6 @@ export class Reader {
     await this.#searchFrom(this.#segments.forTime(timestampMs), {
       chunkBytes: 4096,
       hasSome: () => found !== undefined,
-      isLost: () => false,
       from: async (segment) => {
         const { offsets, times } = await segment.indexes();
         const before = times.offsetBefore(timestampMs);
@@ -172,22 +171,27 @@ export class Reader {
   }
 
   async #searchNow(segment: Segment, search: Search): Promise<void> {
-    const known = segment.damage.find(search.isLost);
+    const { isLost = () => false } = search;
+    const known = segment.damage.find(isLost);
     if (known !== undefined) throw dataLoss(segment, known);
-    const lost = await this.#walk(segment, await search.from(segment), search);
+    const row = await search.from(segment);
+    // A search that passes over damage must not pass over intact entries because of a wrong row.
+    const isAtRow = (range: DamagedRange): boolean => range.position === row?.position;
+    const lost = await this.#walk(segment, row, search, search.isLost ?? isAtRow);
     this.#segments.markIndexesUsed(segment);
     if (lost === undefined) return;
     // The index may be wrong. Rebuild it from the segment to confirm the loss.
     await segment.rebuildIndexes();
-    const confirmed = await this.#walk(segment, await search.from(segment), search);
+    const confirmed = await this.#walk(segment, await search.from(segment), search, isLost);
     if (confirmed !== undefined) throw dataLoss(segment, confirmed);
   }
 
-  /** Scans a segment from a row. Returns the damage that contains the requested data. */
+  /** Scans a segment from a row. Returns the damage for which `isLost` holds, if it found nothing. */
   async #walk(
     segment: Segment,
     row: IndexRow | undefined,
     search: Search,
+    isLost: (range: DamagedRange) => boolean,
   ): Promise<DamagedRange | undefined> {
     let lost: DamagedRange | undefined;
     let gap = false;
@@ -203,7 +207,7 @@ export class Reader {
         return search.forEntries !== true && end >= segment.end.offset;
       },
       onDamage: (range) => {
-        if (search.isLost(range)) lost ??= range;
+        if (isLost(range)) lost ??= range;
         // Returns what was found before the damage. Later entries would not be consecutive.
         gap ||= lost !== undefined || (search.hasSome() && range.toIndex >= range.fromIndex);
       },
