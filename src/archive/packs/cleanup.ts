@@ -1,5 +1,5 @@
 /** Finds the packs with erased or removed records, and rewrites them. */
-import { assert, DEFAULT_TOPIC_ID } from "../../base/index.ts";
+import { assert, DEFAULT_TOPIC_ID, ProglogError } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import {
   encodeFrames,
@@ -59,26 +59,33 @@ export function erasureTable(erasures: Iterable<KnownErasure>): Erasures {
 }
 
 /**
- * The packs that can have records of these erasures, in order. It is one binary search for all of
- * them, over the offsets before each pack, and reads no entries.
+ * The packs that can have records of these erasures, in order, each with those erasures. It is one
+ * binary search for all of them, over the offsets before each pack, and reads no entries.
  */
 export async function packsWithErased(
   store: ReadableStore,
   packs: readonly Row[],
   erasures: readonly KnownErasure[],
   options: CallOptions = {},
-): Promise<Row[]> {
-  const search = async (from: number, to: number, all: readonly KnownErasure[]): Promise<Row[]> => {
+): Promise<Map<Row, readonly KnownErasure[]>> {
+  const found = new Map<Row, readonly KnownErasure[]>();
+  const search = async (from: number, to: number, all: readonly KnownErasure[]): Promise<void> => {
     const first = packs[from];
+    if (first === undefined) return;
     // An erasure is after its records.
-    const sought = all.filter(({ index }) => first !== undefined && index > first.before.index);
-    if (sought.length === 0) return [];
-    if (to - from === 1) return packs.slice(from, to);
+    const sought = all.filter(({ index }) => index > first.before.index);
+    if (sought.length === 0) return;
+    if (to - from === 1) {
+      found.set(first, sought);
+      return;
+    }
     const middle = (from + to) >>> 1;
     const { earlier, later } = await divide(store, packs[middle] as Row, sought, options);
-    return [...(await search(from, middle, earlier)), ...(await search(middle, to, later))];
+    await search(from, middle, earlier);
+    await search(middle, to, later);
   };
-  return search(0, packs.length, erasures);
+  await search(0, packs.length, erasures);
+  return found;
 }
 
 /** The erasures that can have records before a pack, and those that can have some from it on. */
@@ -90,15 +97,13 @@ async function divide(
 ): Promise<{ readonly earlier: KnownErasure[]; readonly later: KnownErasure[] }> {
   const earlier: KnownErasure[] = [];
   const later: KnownErasure[] = [];
-  let topics: Uint8Array | undefined;
+  let topics: Promise<TopicRows | undefined> | undefined;
   const offsetOf = async (erasure: KnownErasure): Promise<number | undefined> => {
     if (erasure.topicId === DEFAULT_TOPIC_ID) return row.before.offset;
     if (erasure.topicId >= row.before.index) return 0;
     if (erasure.index <= row.before.index) return erasure.to;
-    topics ??= topicsIn((await readSide(store, row, options)).state);
-    // After damage on the server, the offsets in this state may be too high.
-    if (flagsOfTable(topics).isIncomplete) return undefined;
-    return new TopicRows(topics).find(erasure)?.nextOffset;
+    topics ??= reliableTopicsBefore(store, row, options);
+    return (await topics)?.find(erasure)?.nextOffset;
   };
   for (const erasure of erasures) {
     const offset = await offsetOf(erasure);
@@ -106,6 +111,21 @@ async function divide(
     if (offset === undefined || erasure.to > offset) later.push(erasure);
   }
   return { earlier, later };
+}
+
+/** Undefined if they are damaged, or if the server computed them without damaged entries. */
+async function reliableTopicsBefore(
+  store: ReadableStore,
+  row: Row,
+  options: CallOptions,
+): Promise<TopicRows | undefined> {
+  try {
+    const topics = topicsIn((await readSide(store, row, options)).state);
+    return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
+  } catch (error) {
+    if (error instanceof ProglogError && error.code === "DATA_LOSS") return undefined;
+    throw error;
+  }
 }
 
 /**

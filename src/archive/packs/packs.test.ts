@@ -227,8 +227,8 @@ describe("rewriting", () => {
     assert.equal(erasures.length, 6);
 
     const found = await packsWithErased(store, [...rows, ...later], erasures);
-    assert.ok(found.length < rows.length / 2);
-    for (const row of found) {
+    assert.ok(found.size < rows.length / 2);
+    for (const row of found.keys()) {
       const pack = (await rewritePack(store, row, { erasures })) ?? assert.fail("it has none");
       const rewritten = await put(store, pack, 1);
       assert.equal(rewritten.needs, 0);

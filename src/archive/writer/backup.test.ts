@@ -76,6 +76,44 @@ describe("a backup", () => {
     await assertSwept(store);
   });
 
+  test("with a damaged pack, fails after the other erasures and the retention, until that pack expires", async () => {
+    const program = orders(60);
+    const server = await serverOf(program);
+    const store = new MemoryStore();
+    await runBackup({ store, source: server.source() });
+    // The search for erased records begins with the state in a middle pack.
+    const keys = store.keys("packs/");
+    const erased = [3, 55].map((offset) => valueAt(ORDERS, offset));
+    const intact = erased.flatMap((value) => keysWith(store, value));
+    for (const key of keys.filter((each) => !intact.includes(each)))
+      store.objects.set(key, new Uint8Array(store.objects.get(key)?.length ?? 0));
+    for (const offset of [3, 30, 55]) program.erase(ORDERS, offset, offset + 1);
+    const source = (await server.follow(program)).source();
+    await assert.rejects(runBackup({ store, source }), { code: "DATA_LOSS" });
+    for (const value of erased) assert.deepEqual(keysWith(store, value), []);
+
+    program.removeAll();
+    program.moveLogStart();
+    await server.follow(orders(30, program));
+    const clock = { ...new Time().clock, now: () => program.timeOf(program.lastIndex) };
+    const run = () => runBackup({ store, source, clock, retentionMs: 10 });
+    await assert.rejects(run(), { code: "DATA_LOSS" });
+    await run();
+    await assertRestores(store, program);
+  });
+
+  test("keeps only those erasures pending whose packs cannot be rewritten", async () => {
+    const program = orders(60);
+    const server = await serverOf(program);
+    const store = new MemoryStore();
+    await runBackup({ store, source: server.source() });
+    store.objects.delete(keysWith(store, valueAt(ORDERS, 3))[0] ?? "");
+    for (const offset of [3, 55]) program.erase(ORDERS, offset, offset + 1);
+    const source = (await server.follow(program)).source();
+    await assert.rejects(runBackup({ store, source }), { code: "DATA_LOSS" });
+    assert.deepEqual((await viewOf(store)).erasures, program.erasures.slice(0, 1));
+  });
+
   test("reports a gap, and applies the erasures in it", async () => {
     const program = orders(20);
     const server = await serverOf(program);

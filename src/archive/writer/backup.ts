@@ -2,7 +2,6 @@ import { AssertionError, ProglogError, systemClock } from "../../base/index.ts";
 import { Catalog, emptyState } from "../catalog/catalog.ts";
 import { claim, commandPorts } from "../catalog/claim.ts";
 import type { CommandOptions } from "../catalog/claim.ts";
-import { sweepAll } from "../catalog/sweep.ts";
 import { objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
@@ -129,7 +128,10 @@ class BackupRun {
         "the server has no committed entry yet: try again when the cluster has a leader";
       throw new ProglogError("UNAVAILABLE", message);
     }
-    if (!isOneTime) await this.#clean();
+    if (!isOneTime) {
+      this.#report("cleaning");
+      await this.#newCleaner().clean();
+    }
     return {
       ...this.#counts,
       clusterId: catalog.head.owner,
@@ -157,21 +159,6 @@ class BackupRun {
     );
   }
 
-  async #clean(): Promise<void> {
-    this.#report("cleaning");
-    const cleaner = this.#newCleaner();
-    try {
-      await cleaner.erase();
-      this.#counts.expiredPacks = await cleaner.expire();
-    } catch (error) {
-      // The packs that were replaced before a damaged one can have erased records.
-      if (error instanceof ProglogError && error.code === "DATA_LOSS")
-        await sweepAll(this.#catalog);
-      throw error;
-    }
-    await sweepAll(this.#catalog);
-  }
-
   #newCleaner(): Cleaner {
     const { clock = systemClock, retentionMs = 0 } = this.#options;
     return new Cleaner({
@@ -183,6 +170,7 @@ class BackupRun {
       bytesPerSecond: Infinity,
       examinedPacksMax: Infinity,
       onRewritten: () => (this.#counts.rewrittenPacks += 1),
+      onExpired: (count) => (this.#counts.expiredPacks += count),
     });
   }
 

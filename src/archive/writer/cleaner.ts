@@ -2,7 +2,9 @@ import { ProglogError, silentObserver } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import { SegmentAges } from "../../log/index.ts";
 import type { Cursor, ReplayedState } from "../../log/index.ts";
+import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
+import { sweepAll } from "../catalog/sweep.ts";
 import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../packs/cleanup.ts";
 import type { Row } from "../packs/row.ts";
 import { Chain } from "../restore/chain.ts";
@@ -16,14 +18,18 @@ export interface CleanerOptions {
   /** The time of the newest entry that is known. A wall clock far ahead of it is not trusted at once. */
   readonly lastAppendedAt: number;
   readonly bytesPerSecond: number;
-  /** The packs that one call of `expire` examines for removed records. */
+  /** The packs that one call of `clean` examines for removed records. */
   readonly examinedPacksMax: number;
   readonly onRewritten: (row: Row) => void;
+  /** No object has the content of this number of erasures any more. */
+  readonly onErased?: (count: number) => void;
+  /** This number of packs has left the catalog. */
+  readonly onExpired: (count: number) => void;
 }
 
 /**
- * Takes erased and expired records out of the packs. It changes only the catalog: a sweep deletes
- * the former objects. Calls must not overlap, but packs may be added meanwhile.
+ * Takes erased and expired records out of an archive. A pack that cannot be rewritten does not keep
+ * the others from it: its error is thrown last. Calls must not overlap, but packs may be added meanwhile.
  */
 export class Cleaner {
   readonly #options: CleanerOptions;
@@ -40,41 +46,66 @@ export class Cleaner {
     this.#ages = new SegmentAges(ports, options.lastAppendedAt);
   }
 
-  /** Rewrites the packs with records of the erasures in `head`. Returns the number of erasures. */
-  async erase(): Promise<number> {
+  /** Erasure, retention and the sweep. */
+  async clean(): Promise<void> {
     const { catalog } = this.#options;
+    const failures: ProglogError[] = [];
+    const note = (error: unknown): void => {
+      if (!(error instanceof ProglogError) || !isLasting(error)) throw error;
+      failures.push(error);
+    };
+    await this.erase().catch(note);
+    await this.#expire().catch(note);
+    if (catalog.hasGarbage) await sweepAll(catalog);
+    if (failures[0] !== undefined) throw failures[0];
+  }
+
+  /** Replaces the packs with records of the erasures in `head`. */
+  async erase(): Promise<void> {
+    const { catalog, onErased } = this.#options;
     const { store, signal, retry } = catalog.ports;
-    if (catalog.head.erasures.length === 0) return 0;
+    if (catalog.head.erasures.length === 0) return;
     await catalog.settle();
     const { packs } = catalog;
     const pending = catalog.head.erasures;
-    const rows = await retry(() => packsWithErased(store, packs, pending, { signal }));
-    await this.#rewriteAll(rows, undefined);
+    const found = await retry(() => packsWithErased(store, packs, pending, { signal }));
+    const failures = await this.#rewriteAll(found.keys(), undefined);
+    // Otherwise one bad pack would keep all erasures pending, until `head` has no room for more.
     const done = new Set(pending);
-    await catalog.update(({ head }) => ({
-      erasures: head.erasures.filter((erasure) => !done.has(erasure)),
-    }));
-    return pending.length;
+    for (const row of failures.keys()) {
+      for (const erasure of found.get(row) ?? []) done.delete(erasure);
+    }
+    if (done.size > 0) {
+      // The late upload of a former writer can have the content too.
+      catalog.hasGarbage = true;
+      await catalog.update(({ head }) => ({
+        erasures: head.erasures.filter((erasure) => !done.has(erasure)),
+      }));
+      // Now, because the retention can take much longer.
+      await sweepAll(catalog);
+      onErased?.(done.size);
+    }
+    throwFirst(failures);
   }
 
   /**
    * Removes what no restore within the retention needs: packs below the log start, and removed records
-   * where they are half of a pack. Returns the number of packs that are gone.
+   * where they are half of a pack.
    */
-  async expire(): Promise<number> {
-    const { catalog, retentionMs } = this.#options;
-    if (retentionMs === 0) return 0;
+  async #expire(): Promise<void> {
+    const { catalog, retentionMs, onExpired } = this.#options;
+    if (retentionMs === 0) return;
     await catalog.settle();
     const oldest = this.#oldestNeeded(catalog.packs);
-    if (oldest === undefined) return 0;
+    if (oldest === undefined) return;
     const isKept = ({ after }: Row): boolean => after.index > oldest.logStartAfter;
-    const goneCount = catalog.packs.findIndex(isKept);
-    if (goneCount > 0) {
+    const expiredCount = catalog.packs.findIndex(isKept);
+    if (expiredCount > 0) {
       catalog.hasGarbage = true;
       await catalog.update(({ packs }) => ({ packs: packs.filter(isKept) }));
+      onExpired(expiredCount);
     }
     await this.#reclaim(oldest.after.index - 1);
-    return goneCount;
   }
 
   /** The newest pack that is older than the retention, and to whose end a restore is exact. */
@@ -114,26 +145,25 @@ export class Cleaner {
       return found;
     });
     const nextIndex = left[examinedPacksMax]?.before.index ?? Infinity;
-    const pass = { ...this.#pass, nextIndex: nextIndex > index ? Infinity : nextIndex };
-    await this.#rewriteAll(rows, state, () => (this.#pass = pass));
+    const failures = await this.#rewriteAll(rows, state);
+    this.#pass.nextIndex = nextIndex > index ? Infinity : nextIndex;
+    throwFirst(failures);
   }
 
-  /** A pack that cannot be rewritten does not keep the others from it. Its error is thrown last. */
+  /** Returns the packs that cannot be rewritten, with their errors. */
   async #rewriteAll(
-    rows: readonly Row[],
+    rows: Iterable<Row>,
     removed: ReplayedState | undefined,
-    onTriedAll?: () => void,
-  ): Promise<void> {
-    let failure: ProglogError | undefined;
+  ): Promise<Map<Row, ProglogError>> {
+    const failures = new Map<Row, ProglogError>();
     for (const row of rows) {
       await this.#rewrite(row, removed).catch((error: unknown) => {
         if (!(error instanceof ProglogError)) throw error;
         if (error.code !== "DATA_LOSS" && error.code !== "UNSUPPORTED_COMPRESSION") throw error;
-        failure ??= error;
+        failures.set(row, error);
       });
     }
-    onTriedAll?.();
-    if (failure !== undefined) throw failure;
+    return failures;
   }
 
   async #rewrite(former: Row, removed: ReplayedState | undefined): Promise<void> {
@@ -159,4 +189,14 @@ export class Cleaner {
     }
     onRewritten(row);
   }
+}
+
+/** Whether a step would fail again soon, although other steps can succeed. */
+export function isLasting(error: ProglogError): boolean {
+  return error.code !== "UNAVAILABLE" && error.code !== "CANCELLED" && !isDeposed(error);
+}
+
+function throwFirst(failures: ReadonlyMap<Row, ProglogError>): void {
+  const [first] = failures.values();
+  if (first !== undefined) throw first;
 }

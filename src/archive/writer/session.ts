@@ -1,14 +1,14 @@
-import { labelsBy, ProglogError } from "../../base/index.ts";
-import type { Clock, Observer, Random } from "../../base/index.ts";
+import { labelsBy } from "../../base/index.ts";
+import type { Clock, Observer, ProglogError, Random } from "../../base/index.ts";
 import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
 import type { Claimed } from "../catalog/claim.ts";
-import { sweepAll, sweepTail } from "../catalog/sweep.ts";
+import { sweepTail } from "../catalog/sweep.ts";
 import type { NamedPack } from "../packs/pack.ts";
 import { objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
-import { Cleaner } from "./cleaner.ts";
+import { Cleaner, isLasting } from "./cleaner.ts";
 import type { WriterLimits } from "./limits.ts";
 import { gapsAfter, PackRun, tailErasures } from "./pack-run.ts";
 import { Task } from "./task.ts";
@@ -61,7 +61,7 @@ export class Session {
   /** The end of the packs at the last call of `#listed`, and at the last sweep of the tail. */
   #listedEnd: number;
   #sweptEnd: number;
-  #sweptAtMs = -Infinity;
+  #nextSweepAtMs = -Infinity;
   /** Maintenance that is woken before this time forces no pack. */
   #nextRoundAtMs = -Infinity;
   /** A large pack shares processor and network with the tail, whose uploads then take longer. */
@@ -86,6 +86,8 @@ export class Session {
         this.#count(row);
         observer.log("info", "archive.pack-rewritten", { first_index: row.before.index });
       },
+      onErased: (ranges) => observer.log("info", "archive.erased", { ranges }),
+      onExpired: (packs) => observer.log("info", "archive.packs-expired", { packs }),
     });
     this.#tasks = {
       tail: this.#start("tail", () => this.#uploadTail()),
@@ -107,8 +109,8 @@ export class Session {
       if (isDeposed(error)) stop.abort(error);
       else this.#options.onOutcome(name, error);
       // Damage stays for long, and each attempt would download the pack again.
-      const isLasting = name === "maintenance" && error !== undefined && !isPassing(error);
-      return isLasting ? limits.maintenanceIntervalMs : undefined;
+      const waitsForRound = name === "maintenance" && error !== undefined && isLasting(error);
+      return waitsForRound ? limits.maintenanceIntervalMs : undefined;
     };
     return new Task({ clock, random, signal: stop.signal, step, onOutcome });
   }
@@ -217,12 +219,12 @@ export class Session {
       const fields = { from_index: fromIndex, to_index: toIndex, reason: GAP_REASON };
       observer.log("error", "archive.gap", fields);
     }
-    const isTailPaused = head.packsEnd >= this.#tailEnd;
+    const hasPassedTail = head.packsEnd >= this.#tailEnd;
     this.#tailEnds = this.#tailEnds.filter((end) => end > head.packsEnd);
     this.#listedEnd = head.packsEnd;
     source.hold(head.packsEnd);
     onArchived(head.packsEnd - 1, packs.at(-1)?.after.appendedAt ?? 0);
-    if (isTailPaused) this.#tasks.tail.wake();
+    if (hasPassedTail) this.#tasks.tail.wake();
     const hasForced = this.#forcedEnd > 0 && this.#forcedEnd <= head.packsEnd;
     if (hasForced) this.#forcedEnd = 0;
     if (hasForced || head.erasures.length >= limits.pendingErasuresMax)
@@ -231,29 +233,16 @@ export class Session {
 
   /** Erasure, retention and the sweep. */
   async #maintain(): Promise<number> {
-    const { clock, observer, limits } = this.#options;
-    const catalog = this.#catalog;
+    const { clock, limits } = this.#options;
     if (clock.monotonic() >= this.#nextRoundAtMs) {
       await this.#packErasures();
       this.#nextRoundAtMs = clock.monotonic() + limits.maintenanceIntervalMs;
     }
-    // One step that keeps failing must not keep the others from their work.
-    const failures: unknown[] = [];
-    const note = (error: unknown): number => {
-      if (!(error instanceof ProglogError) || isPassing(error) || isDeposed(error)) throw error;
-      failures.push(error);
-      return 0;
-    };
-    const erasures = await this.#cleaner.erase().catch(note);
-    const expired = await this.#cleaner.expire().catch(note);
-    if (expired > 0) observer.log("info", "archive.packs-expired", { packs: expired });
-    const isSweepDue = clock.monotonic() - this.#sweptAtMs >= limits.sweepIntervalMs;
-    if (isSweepDue || catalog.hasGarbage || erasures > 0) {
-      await sweepAll(catalog);
-      this.#sweptAtMs = clock.monotonic();
+    if (clock.monotonic() >= this.#nextSweepAtMs) {
+      this.#catalog.hasGarbage = true;
+      this.#nextSweepAtMs = clock.monotonic() + limits.sweepIntervalMs;
     }
-    if (erasures > 0) observer.log("info", "archive.erased", { ranges: erasures });
-    if (failures.length > 0) throw failures[0];
+    await this.#cleaner.clean();
     return this.#nextRoundAtMs - clock.monotonic();
   }
 
@@ -272,10 +261,6 @@ export class Session {
     observer.count("archive_uploads_total", 1, byObject(row.kind));
     observer.count("archive_uploaded_bytes_total", objectBytes(row), byObject(row.kind));
   }
-}
-
-function isPassing({ code }: ProglogError): boolean {
-  return code === "UNAVAILABLE";
 }
 
 const GAP_REASON =
