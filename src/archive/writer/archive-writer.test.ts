@@ -11,7 +11,9 @@ import {
   Time,
   viewOf,
 } from "../../../test/archive/writer-rig.ts";
+import { DIRECTORY } from "../../../test/log/workload.ts";
 import { ProglogError, seededRandom, silentObserver } from "../../base/index.ts";
+import { segmentPath } from "../../log/segment/segment-files.ts";
 import { takeOver, takeOverForStart } from "../catalog/claim.ts";
 import { MemoryStore, storeDown } from "../testing/memory-store.ts";
 import { ArchiveWriter, type ArchiveWriterOptions } from "./archive-writer.ts";
@@ -197,6 +199,22 @@ describe("the continuous writer", () => {
     await time.until(() => writer.status.state === "archiving");
     await server.clean();
     assert.ok(server.log.firstIndex > 1);
+  });
+
+  test("archives the segments before a damaged one, and uploads them once", async (t) => {
+    const rig = await standby(t, { program: orders(60) });
+    const [, end = 0] = rig.server.source().segmentEnds(1);
+    rig.server.disk.medium.flipBit(segmentPath(DIRECTORY, end + 1, "log"), 500 * 8);
+    let uploads = 0;
+    rig.store.intercept = ({ method, key }, carryOut) => {
+      if (method === "put" && key.startsWith("packs/")) uploads += 1;
+      return Promise.resolve(carryOut());
+    };
+    rig.writer.setLeading(true);
+    await rig.time.until(() => rig.writer.status.archivedIndex >= end, 5_000);
+    await rig.time.pass(MINUTE_MS);
+    assert.deepEqual([rig.writer.status.state, uploads], ["retrying", 2]);
+    await assertRestores(rig.store, rig.program, end);
   });
 
   test("on a follower, holds the log until it has read that packs have it", async (t) => {

@@ -68,8 +68,7 @@ export class PackRun {
     const run = new PackRun(options);
     try {
       await copy(run);
-      while (run.#uploading.length > 0) await run.#awaitUpload();
-      await run.#list();
+      await run.#listAll();
     } finally {
       for (const result of await Promise.allSettled(run.#uploading)) {
         if (result.status === "fulfilled") run.#unlisted.push(result.value);
@@ -80,10 +79,9 @@ export class PackRun {
 
   /** Makes packs of the entries up to `lastIndex` that the log still has. It began at `firstIndex`. */
   async copy(firstIndex: number, lastIndex: number): Promise<void> {
-    const { catalog, source, clock, uploadsMax, listAfterMs } = this.#options;
-    const { retry, signal } = catalog.ports;
+    const { clock, uploadsMax, listAfterMs } = this.#options;
     for (let from = Math.max(this.nextIndex, firstIndex); from <= lastIndex;) {
-      const pack = await retry(() => source.pack(from, lastIndex, signal)).catch(unlessDeleted);
+      const pack = await this.#packFrom(from, lastIndex);
       if (pack === undefined) {
         from = await this.#firstIndexAfter(from);
         continue;
@@ -96,6 +94,21 @@ export class PackRun {
       this.needs = Math.max(this.needs, pack.facts.needs);
       if (this.#uploading.length >= uploadsMax) await this.#awaitUpload();
       if (clock.monotonic() - this.#listedAtMs >= listAfterMs) await this.#list();
+    }
+  }
+
+  /** Undefined if retention has deleted its entries. */
+  async #packFrom(fromIndex: number, lastIndex: number): Promise<Pack | undefined> {
+    const { catalog, source, listAfterMs } = this.#options;
+    const { retry, signal } = catalog.ports;
+    try {
+      return await retry(() => source.pack(fromIndex, lastIndex, signal));
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      if (error.code === "OFFSET_OUT_OF_RANGE") return undefined;
+      // Otherwise each attempt until the repair would upload the packs before the damage again.
+      if (error.code === "DATA_LOSS" && listAfterMs !== Infinity) await this.#listAll();
+      throw error;
     }
   }
 
@@ -128,6 +141,11 @@ export class PackRun {
     if (uploaded !== undefined) this.#unlisted.push(uploaded);
   }
 
+  async #listAll(): Promise<void> {
+    while (this.#uploading.length > 0) await this.#awaitUpload();
+    await this.#list();
+  }
+
   async #list(): Promise<void> {
     const { catalog, clock, onListed } = this.#options;
     const added = this.#unlisted;
@@ -140,11 +158,6 @@ export class PackRun {
     for (const { row } of added.splice(0)) catalog.release(row);
     await onListed();
   }
-}
-
-function unlessDeleted(error: unknown): undefined {
-  if (error instanceof ProglogError && error.code === "OFFSET_OUT_OF_RANGE") return undefined;
-  throw error;
 }
 
 /** The erasures in the stored tail; undefined if it is damaged. */
