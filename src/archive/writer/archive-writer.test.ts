@@ -314,6 +314,23 @@ describe("the continuous writer", () => {
     await rig.catchUp();
   });
 
+  test("claims an archive whose store accepts one write of head a second", async (t) => {
+    const rig = await leader(t);
+    rig.writer.setLeading(false);
+    let writtenAtMs = -Infinity;
+    rig.store.intercept = ({ method, key }, carryOut) => {
+      if (method === "swap" && key === "head") {
+        const nowMs = rig.time.clock.monotonic();
+        if (nowMs - writtenAtMs < 1_000) return Promise.reject(storeDown());
+        writtenAtMs = nowMs;
+      }
+      return Promise.resolve(carryOut());
+    };
+    await rig.append(40);
+    await rig.lead();
+    await assertRestores(rig.store, rig.program);
+  });
+
   test("claims again after a former leader has claimed late", async (t) => {
     const rig = await leader(t);
     (await leader(t, { peer: rig })).writer.setLeading(false);

@@ -13,8 +13,8 @@ import { NO_OWNER, readHeadSummary } from "../catalog/head.ts";
 import type { PackSource } from "../packs/source.ts";
 import { checkConditions } from "../stores/conditions.ts";
 import type { ObjectStore } from "../stores/object-store.ts";
-import { backoffMs, throwIfAborted } from "../stores/retry.ts";
-import { writerLimits } from "./limits.ts";
+import { backoffMs, retrying, throwIfAborted } from "../stores/retry.ts";
+import { claimRetriesMsMax, writerLimits } from "./limits.ts";
 import type { WriterLimits } from "./limits.ts";
 import { Session } from "./session.ts";
 import type { SessionTask } from "./session.ts";
@@ -244,11 +244,18 @@ export class ArchiveWriter implements AsyncDisposable {
     if (!this.#hasCheckedStore) await checkConditions(store, { signal, random });
     this.#hasCheckedStore = true;
     const { pageRowsMax } = this.#limits;
-    return claim(
-      { store, random, signal, pageRowsMax, retry: (step) => step() },
+    // A claim writes `head` twice, and a store may accept only one write a second. A claim that began
+    // again after that refusal would never end. The tasks of the session repeat their own steps.
+    let giveUpAfterMs = claimRetriesMsMax;
+    const retry = <T>(step: () => Promise<T>): Promise<T> =>
+      retrying(step, { clock: this.#clock, random, signal, giveUpAfterMs });
+    const claimed = await claim(
+      { store, random, signal, pageRowsMax, retry },
       // A log with other entries must not pass the comparison by deleting them.
       { kind: "continuous", owner, log: source, allowsGap: !this.#hasDiverged },
     );
+    giveUpAfterMs = 0;
+    return claimed;
   }
 
   #archived(index: number, appendedAt: number): void {

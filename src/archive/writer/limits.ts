@@ -52,3 +52,5 @@ export const writerLimits: WriterLimits = {
 
 /** How often a backup continues to a later read barrier, because the server deleted records meanwhile. */
 export const backupRoundsMax = 64;
+/** The time for which a server repeats a failed request of a claim, before it begins the claim again. */
+export const claimRetriesMsMax = 2_000;
