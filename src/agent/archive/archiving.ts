@@ -1,13 +1,13 @@
-import { archiveEntrySource, ArchiveWriter, logSource, openStore } from "../../archive/index.ts";
+import { archiveEntrySource, ArchiveWriter, openStore } from "../../archive/index.ts";
 import type { ObjectStore, PackSource } from "../../archive/index.ts";
 import { assert, ProglogError, systemClock } from "../../base/index.ts";
 import type { ArchiveStatus, Observer } from "../../base/index.ts";
 import type { EntrySource } from "../../log/index.ts";
-import { ProducerTable } from "../../replica/index.ts";
 import type { Replica } from "../../replica/index.ts";
 import type { AgentConfig } from "../config/settings.ts";
 import type { DataLog } from "../data-log.ts";
 import * as limits from "../limits.ts";
+import { packSourceOf } from "./pack-source.ts";
 
 /** The store of the setting `archive`; undefined without it. Sends no request. Throws `CONFIGURATION`. */
 export function storeOf(
@@ -56,13 +56,9 @@ export class Archiving {
     for (const task of ["claim", "tail", "packs", "maintenance", "head"])
       observer.count("archive_failures_total", 0, { task });
     this.entries = archiveEntrySource({ store, owner: clusterId, signal: this.#closing.signal });
-    this.#source = logSource(data.log, {
-      clusterId,
-      newState: () => new ProducerTable(),
-      barrier: (signal) => {
-        assert(this.#replica !== undefined, "only a leader reads its log for the archive");
-        return this.#replica.readBarrier(signal);
-      },
+    this.#source = packSourceOf(data, (signal) => {
+      assert(this.#replica !== undefined, "only a leader reads its log for the archive");
+      return this.#replica.readBarrier(signal);
     });
     this.#writer = new ArchiveWriter({
       store,

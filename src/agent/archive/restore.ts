@@ -1,13 +1,12 @@
 /** Creates a data directory from a backup or an archive. */
 import {
   configurationAtEnd,
-  logSource,
   planRestore,
   restoreLog,
   takeOver,
   takeOverForStart,
 } from "../../archive/index.ts";
-import type { ArchiveView, ObjectStore, Progress, RestoreTarget } from "../../archive/index.ts";
+import type { ObjectStore, Progress, RestorePlan, RestoreTarget } from "../../archive/index.ts";
 import {
   keepAlive,
   membersOf,
@@ -18,11 +17,12 @@ import {
 } from "../../base/index.ts";
 import type { Observer } from "../../base/index.ts";
 import type { Disk } from "../../log/index.ts";
-import { ProducerTable, recoverAlone } from "../../replica/index.ts";
+import { recoverAlone } from "../../replica/index.ts";
 import { defaultNodeName } from "../config/settings.ts";
 import { openDataLog } from "../data-log.ts";
 import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
 import * as limits from "../limits.ts";
+import { packSourceOf } from "./pack-source.ts";
 
 const END = { kind: "end" } as const;
 
@@ -56,14 +56,15 @@ export interface RestoredDirectory {
 export async function restoreDataDirectory(
   options: RestoreDirectoryOptions,
 ): Promise<RestoredDirectory> {
-  const { store, dataDir, target = END, onProgress, observer, signal } = options;
+  const { store, dataDir, target = END, onProgress, observer } = options;
+  const access = accessTo(options);
   if (options.takeOver === true && target.kind !== "end") {
     const text = `an archive can be taken over only at its end, because ${store.location} has the entries after an earlier target: restore without a take-over, and give the new cluster another location`;
     throw new ProglogError("INVALID_ARGUMENT", text);
   }
   // First, so that a wrong location or time changes neither the directory nor the owner.
-  const checked = await planRestore({ store, target, signal });
-  if (target.kind === "end") warnIfUnfinished(checked.view, observer);
+  const checked = await planRestore({ ...access, target });
+  if (target.kind === "end") warnIfUnfinished(checked, observer);
   if (options.takeOver === true && checked.view.head.kind !== "continuous") {
     const text = `${store.location} has backups, and only a continuous archive can be taken over: restore without a take-over`;
     throw new ProglogError("INVALID_ARGUMENT", text);
@@ -73,16 +74,10 @@ export async function restoreDataDirectory(
     let plan = checked;
     if (options.takeOver === true) {
       // The former owner may have added entries until this moment.
-      const view = await takeOver({ store, owner: clusterId, signal });
-      plan = await planRestore({ store, view, target, signal });
+      const view = await takeOver({ ...access, owner: clusterId });
+      plan = await planRestore({ ...access, view, target });
     }
-    const { index, appendedAt } = await restoreLog({
-      store,
-      plan,
-      log: data.log,
-      onProgress,
-      signal,
-    });
+    const { index, appendedAt } = await restoreLog({ ...access, plan, log: data.log, onProgress });
     await makeOnlyVoter(data);
     return { clusterId, index, appendedAt, sizeBytes: data.log.sizeBytes };
   });
@@ -97,35 +92,39 @@ export interface StartOptions {
 
 /** For `archive-restore`: fills an empty directory from the archive. Creates a new log only if that has no entries. */
 export function restoreForStart(settings: DataLogSettings, options: StartOptions): Promise<void> {
-  const { store, observer, disk, signal } = options;
+  const { store, observer, disk } = options;
+  const access = accessTo(options);
   // The waits between retries do not keep the process alive.
   const release = keepAlive();
   return create(settings, { observer, disk }, async (data) => {
     const view = await takeOverForStart({
-      store,
-      signal,
+      ...access,
       owner: data.directory.meta.clusterId,
-      onRetry: ({ code, message: reason }) => {
-        observer.log("warn", "archive.failed", { task: "restore", code, reason });
-      },
       check: async (view) => {
-        const { voters = [] } = (await configurationAtEnd({ store, view, signal })) ?? {};
+        const { voters = [] } = (await configurationAtEnd({ ...access, view })) ?? {};
         if (voters.length > 1) throw severalVoters(store, voters.length);
-        await planRestore({ store, view, target: END, signal });
-        warnIfUnfinished(view, observer);
+        warnIfUnfinished(await planRestore({ ...access, view, target: END }), observer);
       },
     });
     if (view === undefined) return;
-    const plan = await planRestore({ store, view, target: END, signal });
+    const plan = await planRestore({ ...access, view, target: END });
     observer.log("info", "archive.restoring", { index: plan.index, bytes: plan.totalBytes });
-    await restoreLog({ store, plan, log: data.log, signal });
+    await restoreLog({ ...access, plan, log: data.log });
     await makeOnlyVoter(data);
   }).finally(release);
 }
 
-function warnIfUnfinished({ head, nextIndex }: ArchiveView, observer: Observer | undefined): void {
-  if (head.goalIndex < nextIndex) return;
-  const reason = `the archive ends at index ${nextIndex - 1}, and its last leader began with ${head.goalIndex} entries: the rest was never uploaded`;
+/** A failed request is repeated for a minute, which must not look like a hanging process. */
+function accessTo(options: Pick<RestoreDirectoryOptions, "store" | "observer" | "signal">) {
+  const { store, observer, signal } = options;
+  const onRetry = ({ code, message: reason }: ProglogError): void =>
+    observer?.log("warn", "archive.failed", { task: "restore", code, reason });
+  return { store, signal, onRetry };
+}
+
+function warnIfUnfinished(plan: RestorePlan, observer: Observer | undefined): void {
+  if (!plan.isUnfinished) return;
+  const reason = `the archive ends at index ${plan.index}, and its last leader began with ${plan.view.head.goalIndex} entries: the rest was never uploaded`;
   observer?.log("warn", "archive.unfinished", { reason });
 }
 
@@ -171,7 +170,7 @@ export interface TakenOver {
 export async function takeOverArchive(
   options: Pick<RestoreDirectoryOptions, "store" | "dataDir" | "observer" | "signal">,
 ): Promise<TakenOver> {
-  const { store, dataDir, observer, signal } = options;
+  const { dataDir, observer } = options;
   const reading = { mustExist: true, readOnly: true, offline: true, observer };
   await using data = await openDataLog(settingsOf(dataDir), reading);
   const { log, directory } = data;
@@ -185,12 +184,8 @@ export async function takeOverArchive(
   // All entries of an only voter are committed, whatever its last fence says.
   const members = membersOf(log.hardState.configuration);
   if (members.every((member) => member.replicaId === replicaId)) log.setCommitIndex(log.lastIndex);
-  const source = logSource(log, {
-    clusterId: () => clusterId,
-    barrier: () => Promise.resolve(),
-    newState: () => new ProducerTable(),
-  });
-  const { nextIndex } = await takeOver({ store, owner: clusterId, log: source, signal });
+  const source = packSourceOf(data, () => Promise.resolve());
+  const { nextIndex } = await takeOver({ ...accessTo(options), owner: clusterId, log: source });
   return { clusterId, archivedIndex: Math.max(0, nextIndex - 1) };
 }
 

@@ -5,17 +5,17 @@
  * 2. It raises the epoch in `head`. From then on, no upload of a former writer counts as archived.
  * 3. It reads and checks again, and stores where the tail of the former writers ends.
  */
-import { printable, ProglogError, systemClock, systemRandom } from "../../base/index.ts";
-import type { Clock, Random } from "../../base/index.ts";
+import { printable, ProglogError } from "../../base/index.ts";
 import type { Cursor } from "../../log/index.ts";
 import { isSameCursor } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
 import { readRow } from "../packs/stored.ts";
 import { checkConditions } from "../stores/conditions.ts";
 import type { ObjectStore } from "../stores/object-store.ts";
-import { retrying } from "../stores/retry.ts";
 import { Catalog, deposed, emptyState, isDeposed } from "./catalog.ts";
 import type { CatalogPorts } from "./catalog.ts";
+import { commandPorts } from "./command.ts";
+import type { CommandOptions } from "./command.ts";
 import { NO_OWNER } from "./head.ts";
 import type { ArchiveKind, Head } from "./head.ts";
 import * as limits from "./limits.ts";
@@ -165,25 +165,6 @@ async function compare(
     : isSameCursor(cursor, end);
   if (!fits) throw diverged(`they have different entries at index ${end.index - 1}`);
   return commitIndex;
-}
-
-/** What a command needs to change an archive. */
-export interface CommandOptions {
-  readonly store: ObjectStore;
-  readonly clock?: Clock | undefined;
-  readonly random?: Random | undefined;
-  readonly signal?: AbortSignal | undefined;
-  /** Called before each wait for a store or a server that does not answer. */
-  readonly onRetry?: ((error: ProglogError, waitMs: number) => void) | undefined;
-  /** Default: `commandRetriesMsMax`. */
-  readonly giveUpAfterMs?: number | undefined;
-}
-
-export function commandPorts(options: CommandOptions): CatalogPorts {
-  const { store, signal, onRetry, clock = systemClock, random = systemRandom } = options;
-  const { giveUpAfterMs = limits.commandRetriesMsMax } = options;
-  const retries = { clock, random, signal, onRetry, giveUpAfterMs };
-  return { store, random, signal, retry: (step) => retrying(step, retries) };
 }
 
 export interface TakeOverOptions extends CommandOptions {

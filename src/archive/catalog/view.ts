@@ -40,7 +40,7 @@ export interface Listing extends StoredHead {
 }
 
 export function noArchive({ location }: ListableStore): ProglogError {
-  const message = `there is no archive in ${location}: it is empty. Check the location`;
+  const message = `there is no archive in ${location}: it is empty or does not exist. Check the location`;
   return new ProglogError("CONFIGURATION", message);
 }
 

@@ -15,8 +15,6 @@ export const rewrittenShareMin = 0.5;
 export const restoreSyncBytes: number = 4 * MiB;
 /** How often a restore or a check reads `head` again without getting further. */
 export const rereadsMax = 8;
-/** The time for which a restore or a check repeats a failed request. */
-export const readRetriesMsMax = 60_000;
 /** What an entry counts for `restoreSyncBytes` besides its payload: about its memory. */
 export const restoredEntryBytes = 256;
 /** The time for which repair keeps a catalog, and waits after the archive did not have its entries. */

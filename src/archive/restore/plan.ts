@@ -29,8 +29,8 @@ export interface RestorableRange {
 /** An exact target. */
 export interface RestorePlan extends ArchivePoint {
   readonly view: ArchiveView;
-  /** Whether it is the last entry of the archive. */
-  readonly isEnd: boolean;
+  /** Whether the archive lacks entries that were committed when its last run or writer began. */
+  readonly isUnfinished: boolean;
   /** The index of the log start after the entry. */
   readonly logStart: number;
   /** The first index of the last pack that begins at or before the log start. */
@@ -84,7 +84,7 @@ async function planIn(
     view,
     index,
     appendedAt: await chain.timeOf(index),
-    isEnd: index === end,
+    isUnfinished: isUnfinished(view),
     logStart,
     firstIndex: (chain.links[first] as Link).firstIndex,
     totalBytes: sizeOf(chain.links.slice(first, chain.links.indexOf(link) + 1)),

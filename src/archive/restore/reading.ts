@@ -1,22 +1,18 @@
-import { ProglogError, systemClock, systemRandom } from "../../base/index.ts";
-import type { Clock, Random } from "../../base/index.ts";
+import { NOT_RETRYABLE, ProglogError } from "../../base/index.ts";
+import { commandPorts } from "../catalog/command.ts";
+import type { CommandOptions } from "../catalog/command.ts";
 import { noArchive, readArchive } from "../catalog/view.ts";
 import type { ArchiveView } from "../catalog/view.ts";
 import * as limits from "../packs/limits.ts";
 import { keyOf, objectBytes } from "../packs/row.ts";
 import { isMissingObject } from "../packs/stored.ts";
 import type { ObjectStore } from "../stores/object-store.ts";
-import { retrying } from "../stores/retry.ts";
 import { Chain } from "./chain.ts";
 import type { Link } from "./chain.ts";
 
-export interface ReadOptions {
-  readonly store: ObjectStore;
+export interface ReadOptions extends CommandOptions {
   /** The archive, if the caller has just read it. */
   readonly view?: ArchiveView | undefined;
-  readonly clock?: Clock | undefined;
-  readonly random?: Random | undefined;
-  readonly signal?: AbortSignal | undefined;
 }
 
 export interface Progress {
@@ -58,7 +54,7 @@ export class Reading {
   async run<T>(work: () => Promise<T>): Promise<T> {
     for (let rereads = 0; ; rereads++) {
       try {
-        return await patiently(work, this.#options);
+        return await commandPorts(this.#options).retry(work);
       } catch (error) {
         if (!isMissingObject(error)) throw error;
         const view = await existingView(this.#options);
@@ -77,7 +73,8 @@ export class Reading {
 
 /** Undefined if there is no archive. */
 export function readView(options: ReadOptions): Promise<ArchiveView | undefined> {
-  return patiently(() => readArchive(options.store, { signal: options.signal }), options);
+  const { store, signal, retry } = commandPorts(options);
+  return retry(() => readArchive(store, { signal }));
 }
 
 async function existingView(options: ReadOptions): Promise<ArchiveView> {
@@ -86,14 +83,9 @@ async function existingView(options: ReadOptions): Promise<ArchiveView> {
   return view;
 }
 
-function patiently<T>(call: () => Promise<T>, options: ReadOptions): Promise<T> {
-  const { clock = systemClock, random = systemRandom, signal } = options;
-  return retrying(call, { clock, random, signal, giveUpAfterMs: limits.readRetriesMsMax });
-}
-
 export function overtaken({ location }: ObjectStore): ProglogError {
   const message = `the archive ${location} has replaced or deleted entries while they were read: try again`;
-  return new ProglogError("UNAVAILABLE", message, { details: { retryable: "false" } });
+  return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
 }
 
 export function sizeOf(links: readonly Link[]): number {

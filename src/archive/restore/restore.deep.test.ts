@@ -81,10 +81,7 @@ describe("the target of a restore", () => {
       for (const laterMs of index < 82 ? [0, 9] : [0]) {
         const target = { kind: "time", timeMs: program.timeOf(index) + laterMs } as const;
         const plan = await planRestore({ store, target });
-        assert.deepEqual(
-          [plan.index, plan.appendedAt, plan.isEnd],
-          [index, program.timeOf(index), index === 82],
-        );
+        assert.deepEqual([plan.index, plan.appendedAt], [index, program.timeOf(index)]);
       }
     }
   });
@@ -270,8 +267,10 @@ describe("a restore", () => {
     };
     const plan = await planRestore({ store, target: END });
     const { log, producers } = await Server.open();
-    await restoreLog({ store, plan, log, clock: hurried });
+    let retries = 0;
+    await restoreLog({ store, plan, log, clock: hurried, onRetry: () => (retries += 1) });
     assert.ok(count > 10);
+    assert.equal(retries, count / 2);
     await program.check(log, producers, 102);
   });
 
@@ -326,8 +325,12 @@ describe("the archive as a source of entries", () => {
     const clock = new ManualClock();
     const lastSource = archiveEntrySource({ store, owner: () => "ab".repeat(16), clock });
     await using replica = await Replica.start({
-      ...{ ...fixtureOptions, replicaId: 1 },
-      ...{ log, producers, clock, lastSource },
+      ...fixtureOptions,
+      replicaId: 1,
+      log,
+      producers,
+      clock,
+      lastSource,
     });
     for (let turn = 0; turn < 1_000 && log.damage.length > 0; turn++) {
       clock.advance(500);

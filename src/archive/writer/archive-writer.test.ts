@@ -37,8 +37,12 @@ class Rig {
     this.time = peer?.time ?? new Time();
     this.store = new MemoryStore(peer?.store.objects);
     this.writer = new ArchiveWriter({
-      ...{ store: this.store, source: server.source(), intervalMs: 1_000, retentionMs: 0 },
-      ...{ clock: this.time.clock, random: seededRandom(peer === undefined ? 1 : 2) },
+      store: this.store,
+      source: server.source(),
+      intervalMs: 1_000,
+      retentionMs: 0,
+      clock: this.time.clock,
+      random: seededRandom(peer === undefined ? 1 : 2),
       observer: { ...silentObserver, log: (_, event) => this.events.push(event) },
       ...options,
     });

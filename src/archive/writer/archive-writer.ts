@@ -212,8 +212,15 @@ export class ArchiveWriter implements AsyncDisposable {
       const fields = { epoch: head.epoch, archived_index: this.#archivedIndex };
       this.#observer.log("info", "archive.claimed", fields);
       const session = new Session({
-        ...{ clock: this.#clock, random: this.#random, observer: this.#observer },
-        ...{ claimed, source, intervalMs, retentionMs, stop, limits: this.#limits },
+        clock: this.#clock,
+        random: this.#random,
+        observer: this.#observer,
+        claimed,
+        source,
+        intervalMs,
+        retentionMs,
+        stop,
+        limits: this.#limits,
         onArchived: (index, appendedAt) => {
           if (!stop.signal.aborted) this.#archived(index, appendedAt);
         },

@@ -30,7 +30,9 @@ describe("a backup", () => {
     await server.follow(program.grow(random, 30));
     const shares: number[] = [];
     const second = await runBackup({
-      ...{ store, source: server.source(), limits },
+      store,
+      source: server.source(),
+      limits,
       onProgress: ({ doneEntries, totalEntries }) => shares.push(doneEntries / totalEntries),
     });
     assert.equal(second.entries, program.lastIndex - first.lastIndex);

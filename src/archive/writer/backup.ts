@@ -1,7 +1,8 @@
 import { AssertionError, ProglogError, systemClock } from "../../base/index.ts";
 import { Catalog, emptyState } from "../catalog/catalog.ts";
-import { claim, commandPorts } from "../catalog/claim.ts";
-import type { CommandOptions } from "../catalog/claim.ts";
+import { claim } from "../catalog/claim.ts";
+import { commandPorts } from "../catalog/command.ts";
+import type { CommandOptions } from "../catalog/command.ts";
 import { objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
@@ -73,7 +74,10 @@ export async function runOneTimeBackup(options: OneTimeBackupOptions): Promise<B
     throw new AssertionError("a one-time backup only adds objects");
   };
   const store: ObjectStore = {
-    ...{ location: output.location, get: never, list: never, delete: never },
+    location: output.location,
+    get: never,
+    list: never,
+    delete: never,
     put: (key, body, call) => output.put(key, body, call),
     swap: (key, bytes, _, call) => output.put(key, bodyOf(bytes), call).then(() => key),
   };
