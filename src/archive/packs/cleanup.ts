@@ -14,7 +14,7 @@ import {
   topicsIn,
   withoutRemoved,
 } from "../../log/index.ts";
-import type { Frames, KnownErasure, PrefixMarker, Removed } from "../../log/index.ts";
+import type { Frames, KnownErasure, PrefixMarker, Removed, SideState } from "../../log/index.ts";
 import type { CallOptions } from "../stores/object-store.ts";
 import * as limits from "./limits.ts";
 import { PackBuilder } from "./pack.ts";
@@ -22,6 +22,11 @@ import type { Pack } from "./pack.ts";
 import type { Row } from "./row.ts";
 import { readObject, readSide } from "./stored.ts";
 import type { ReadableStore } from "./stored.ts";
+
+export interface StateOptions extends CallOptions {
+  /** A new state of the component above the log. Without it, that state is left out. */
+  readonly above?: SideState | undefined;
+}
 
 /**
  * The topics, the log start and the configuration after the entry `index`. `rows` are packs, then
@@ -31,13 +36,16 @@ export async function stateAfter(
   store: ReadableStore,
   rows: readonly Row[],
   index: number,
-  options: CallOptions = {},
+  options: StateOptions = {},
 ): Promise<ReplayedState> {
   const first = rows.findLastIndex(
     ({ kind, before }) => kind === "pack" && before.index <= index + 1,
   );
   assert(first >= 0, "a pack begins at or before the entry");
-  const state = new ReplayedState(await readSide(store, rows[first] as Row, options));
+  const state = new ReplayedState(
+    await readSide(store, rows[first] as Row, options),
+    options.above,
+  );
   const frames = ({ entries }: Frames): void => {
     for (const entry of entries) {
       // A tail object can begin inside the last pack.

@@ -49,6 +49,8 @@ export interface PackSource extends BackupSource {
   stream(fromIndex: number, lastIndex: number, signal?: AbortSignal): AsyncIterable<Uint8Array>;
   /** Keeps deleted records from this index on, while the disk has room. `Infinity` keeps none. */
   hold(index: number): void;
+  /** An empty state of the kind that the log was opened with. */
+  newState(): SideState;
 }
 
 export interface LogSourceOptions {
@@ -87,6 +89,10 @@ class LogSource implements PackSource {
 
   hold(index: number): void {
     this.#entries.hold(index);
+  }
+
+  newState(): SideState {
+    return this.#options.newState();
   }
 
   segmentEnds(fromIndex: number): readonly number[] {
@@ -157,9 +163,9 @@ class LogSource implements PackSource {
 
   async #begin(fromIndex: number, lastIndex: number, signal: AbortSignal | undefined) {
     this.#checkRange(fromIndex, lastIndex);
-    const { newState, packBytesMax = limits.packBytesMax } = this.#options;
+    const { packBytesMax = limits.packBytesMax } = this.#options;
     const toIndex = Math.min(lastIndex, this.segmentEnds(fromIndex)[0] ?? lastIndex);
-    const start = await this.#entries.stateAt(fromIndex, newState(), signal);
+    const start = await this.#entries.stateAt(fromIndex, this.newState(), signal);
     return { start, frames: this.#frames(fromIndex, toIndex, packBytesMax, signal) };
   }
 

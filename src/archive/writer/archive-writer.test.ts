@@ -14,7 +14,9 @@ import {
 import { DIRECTORY } from "../../../test/log/workload.ts";
 import { ProglogError, seededRandom, silentObserver } from "../../base/index.ts";
 import { segmentPath } from "../../log/segment/segment-files.ts";
+import { ProducerTable } from "../../replica/index.ts";
 import { takeOver, takeOverForStart } from "../catalog/claim.ts";
+import { readSide } from "../packs/stored.ts";
 import { MemoryStore, storeDown } from "../testing/memory-store.ts";
 import { ArchiveWriter, type ArchiveWriterOptions } from "./archive-writer.ts";
 import { runBackup } from "./backup.ts";
@@ -239,23 +241,63 @@ describe("the continuous writer", () => {
     assert.ok(log.firstIndex > packsEnd);
   });
 
-  test("continues after a gap with a pack, and keeps the erasures of the former tail", async (t) => {
-    const rig = await leader(t, { program: orders(5) });
-    const { program, store, server } = rig;
-    const before = program.lastIndex;
-    program.erase(ORDERS, 1, 2);
-    await rig.catchUp();
-    rig.goDown();
-    // The log forgets the erasure.
-    await rig.purge();
+  for (const isDamaged of [false, true]) {
+    test(`continues after a gap with a pack, and keeps the ${isDamaged ? "erasures of a damaged" : "entries of the"} tail`, async (t) => {
+      const rig = await leader(t, { program: orders(5) });
+      const { program, store, server } = rig;
+      const packed = program.lastIndex;
+      program.newProducer();
+      await rig.append(2);
+      await rig.catchUp();
+      program.erase(ORDERS, 1, 2);
+      await rig.catchUp();
+      const archived = program.lastIndex;
+      const [key = ""] = store.keys("tail/");
+      if (isDamaged) store.objects.get(key)?.fill(0, 0, 100);
+      rig.goDown();
+      // The log forgets the erasure.
+      await rig.purge();
+      await rig.append(60);
+      server.source().hold(Infinity);
+      await rig.purge();
+      store.intercept = undefined;
+      await rig.catchUp();
+      assert.ok(rig.events.includes("archive.gap"));
+      await assertRestores(store, program, isDamaged ? packed : archived);
+      await assertRestores(store, program);
+    });
+  }
+
+  test("has no gap if the log deletes entries that are only in the tail", async (t) => {
+    const program = orders(5);
+    program.newProducer();
+    const rig = await leader(t, { program, limits: { waitingSegmentsMax: 99 } });
+    const { store, server } = rig;
+    const { committedEntries } = server.log;
+    const { state } = await committedEntries.stateAt(program.lastIndex + 1, new ProducerTable());
+    await rig.append(1);
+    await rig.time.until(() => store.keys("tail/").length > 0);
+    store.intercept = ({ method, key }, carryOut) =>
+      method === "put" && key.startsWith("packs/")
+        ? Promise.reject(storeDown())
+        : Promise.resolve(carryOut());
     await rig.append(60);
+    await rig.catchUp();
+    const archived = program.lastIndex;
     server.source().hold(Infinity);
     await rig.purge();
-    store.intercept = undefined;
+    await rig.append(20);
+    assert.ok(server.log.firstIndex > 40);
     await rig.catchUp();
-    assert.ok(rig.events.includes("archive.gap"));
-    await assertRestores(store, program, before);
+    store.intercept = undefined;
+    await rig.time.until(() => store.keys("packs/").length > 1);
+    await rig.time.pass(2_000);
+    assert.ok(!rig.events.includes("archive.gap"));
+    await assertRestores(store, program, archived);
     await assertRestores(store, program);
+    const { packs } = await viewOf(store);
+    const side = await readSide(store, packs[1] ?? assert.fail());
+    assert.deepEqual([...side.state], [...state]);
   });
 
   for (const by of ["the leader", "the next leader"]) {

@@ -31,6 +31,8 @@ export interface PackRunOptions {
   readonly uploadsMax: number;
   /** Uploaded packs are listed together after this time; with `Infinity`, only at the end. */
   readonly listAfterMs: number;
+  /** Makes the next pack from the stored tail; undefined if that has no usable entries. */
+  readonly packOfTail?: () => Promise<Pack | undefined>;
   readonly onUploaded: (row: Row) => void;
   /** Called after each write of `head`. */
   readonly onListed: () => Promise<void> | void;
@@ -81,7 +83,7 @@ export class PackRun {
   async copy(firstIndex: number, lastIndex: number): Promise<void> {
     const { clock, uploadsMax, listAfterMs } = this.#options;
     for (let from = Math.max(this.nextIndex, firstIndex); from <= lastIndex;) {
-      const pack = await this.#packFrom(from, lastIndex);
+      const pack = (await this.#packBeforeGap(from)) ?? (await this.#packFrom(from, lastIndex));
       if (pack === undefined) {
         from = await this.#firstIndexAfter(from);
         continue;
@@ -90,11 +92,21 @@ export class PackRun {
       // It is awaited later, in its order.
       upload.catch(() => undefined);
       this.#uploading.push(upload);
-      from = this.nextIndex = pack.facts.after.index;
+      this.nextIndex = pack.facts.after.index;
+      from = Math.max(from, this.nextIndex);
       this.needs = Math.max(this.needs, pack.facts.needs);
       if (this.#uploading.length >= uploadsMax) await this.#awaitUpload();
       if (clock.monotonic() - this.#listedAtMs >= listAfterMs) await this.#list();
     }
+  }
+
+  /** A pack after a gap replaces the whole tail, which has the only copy of the entries before it. */
+  async #packBeforeGap(firstIndex: number): Promise<Pack | undefined> {
+    const { packOfTail } = this.#options;
+    if (packOfTail === undefined || this.nextIndex === 0 || firstIndex === this.nextIndex)
+      return undefined;
+    await this.#listAll();
+    return packOfTail();
   }
 
   /** Undefined if retention has deleted its entries. */
@@ -128,7 +140,7 @@ export class PackRun {
     const { catalog, onUploaded } = this.#options;
     const first = pack.facts.before.index;
     const isGap = formerEnd > 0 && first > formerEnd;
-    // The pack replaces the tail, and no pack will have the erasures in the gap.
+    // No pack will have the erasures in the gap, nor those of a tail that could not become a pack.
     const known = isGap ? [...pack.earlierErasures, ...((await tailErasures(catalog)) ?? [])] : [];
     const missed = known.filter(({ index }) => index >= formerEnd && index < first);
     const row = await catalog.upload(pack);

@@ -1,13 +1,15 @@
-import { labelsBy } from "../../base/index.ts";
-import type { Clock, Observer, ProglogError, Random } from "../../base/index.ts";
+import { labelsBy, ProglogError } from "../../base/index.ts";
+import type { Clock, Observer, Random } from "../../base/index.ts";
 import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
 import type { Claimed } from "../catalog/claim.ts";
 import { sweepTail } from "../catalog/sweep.ts";
-import type { NamedPack } from "../packs/pack.ts";
+import type { NamedPack, Pack } from "../packs/pack.ts";
 import { objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
+import { packOfTail } from "../packs/tail-pack.ts";
+import { Reading } from "../restore/reading.ts";
 import { Cleaner, isLasting } from "./cleaner.ts";
 import type { WriterLimits } from "./limits.ts";
 import { gapsAfter, PackRun, tailErasures } from "./pack-run.ts";
@@ -174,6 +176,7 @@ export class Session {
         clock,
         uploadsMax: limits.packUploadsMax,
         listAfterMs: limits.packIntervalMs,
+        packOfTail: () => this.#packOfTail(),
         onUploaded: (row: Row) => this.#count(row),
         onListed: () => this.#listed(),
       };
@@ -194,6 +197,25 @@ export class Session {
       this.#sweptEnd = packsEnd;
     }
     return limits.packIntervalMs;
+  }
+
+  /** Undefined if the tail is empty or damaged: damage must not keep later entries from the archive. */
+  async #packOfTail(): Promise<Pack | undefined> {
+    const { source, clock, random } = this.#options;
+    const { store, signal } = this.#catalog.ports;
+    try {
+      // The maintenance may replace the last pack meanwhile.
+      const reading = await Reading.open({ store, clock, random, signal, giveUpAfterMs: 0 });
+      return await reading.run(async () => {
+        const { packs, tail } = reading.view;
+        const last = packs.at(-1);
+        if (last?.after.index !== this.#packsEnd || tail.length === 0) return undefined;
+        return packOfTail(store, last, tail, { above: source.newState(), signal });
+      });
+    } catch (error) {
+      if (error instanceof ProglogError && error.code === "DATA_LOSS") return undefined;
+      throw error;
+    }
   }
 
   /** The index up to which packs should be made now; below their end if none is due. */
