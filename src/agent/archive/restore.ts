@@ -145,7 +145,10 @@ export async function nameRestored(
   const { directory, log } = data;
   const [only, ...others] = membersOf(log.hardState.configuration);
   // An earlier version has run here without choosing, and other servers know these names.
-  if (others.length > 0) return directory.name(directory.meta);
+  if (others.length > 0) {
+    await directory.name(directory.meta);
+    return;
+  }
   const name = settings.nodeName || defaultNodeName();
   let { replicaId } = directory.meta;
   if (only?.name !== name || only.replicaId !== replicaId) {

@@ -188,7 +188,8 @@ describe("the continuous writer", () => {
     const before = program.lastIndex;
     await rig.purge();
     await time.pass(MINUTE_MS);
-    assert.equal(server.log.firstIndex, 1);
+    const heldIndex = server.log.firstIndex;
+    assert.equal(heldIndex, 1);
     const { state, lagMs, problem } = writer.status;
     assert.deepEqual([state, problem], ["retrying", storeDown().message]);
     assert.ok((lagMs ?? 0) >= MINUTE_MS);
@@ -204,7 +205,7 @@ describe("the continuous writer", () => {
     await assertRestores(store, program, before);
     await time.until(() => writer.status.state === "archiving");
     await server.clean();
-    assert.ok(server.log.firstIndex > 1);
+    assert.ok(server.log.firstIndex > heldIndex);
   });
 
   test("archives the segments before a damaged one, and uploads them once", async (t) => {

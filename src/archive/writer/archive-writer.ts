@@ -162,7 +162,9 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 
   #start(name: TaskName, signal: AbortSignal, step: () => Promise<number>): Task {
-    const onOutcome = (error: ProglogError | undefined): undefined => void this.#note(name, error);
+    const onOutcome = (error: ProglogError | undefined): undefined => {
+      this.#note(name, error);
+    };
     const task = new Task({ clock: this.#clock, random: this.#random, signal, step, onOutcome });
     const ended = task.ended.then(() => void this.#running.delete(ended));
     this.#running.add(ended);
