@@ -8,8 +8,8 @@ import { GroupsPage } from "./groups/groups-page.tsx";
 import { Button, Empty, Icon, PageHeader, Toasts } from "./kit/index.ts";
 import { OverviewPage } from "./overview/overview-page.tsx";
 import { hrefOf, type Route, useRoute } from "./state/router.ts";
-import { isReachable } from "./state/server.ts";
-import { SessionContext, useNewSession, useSession } from "./state/session.ts";
+import { isReachable, rpcAddress } from "./state/server.ts";
+import { SessionProvider, useSession } from "./state/session.ts";
 import { useStore } from "./state/store.ts";
 import { isTopicPath, TopicPage } from "./topics/topic-page.tsx";
 import { TopicsPage } from "./topics/topics-page.tsx";
@@ -43,9 +43,10 @@ function placeOf({ path, query }: Route): Place {
 }
 
 export function App(): VNode {
-  const session = useNewSession();
   const { section, key, page } = placeOf(useRoute());
   const isUp = useStore(isReachable);
+  // The examples of empty pages contain it.
+  useStore(rpcAddress);
   const main = useRef<HTMLElement>(null);
   const shownKey = useRef(key);
   // As after loading a document, the keyboard and screen readers continue at the top of the new page.
@@ -56,7 +57,7 @@ export function App(): VNode {
     scrollTo(0, 0);
   }, [key]);
   return (
-    <SessionContext.Provider value={session}>
+    <SessionProvider>
       <Sidebar section={section} isUp={isUp} />
       <main id="main" ref={main} tabIndex={-1} class={isUp ? "page" : "page stale"}>
         <Guarded key={key}>{page}</Guarded>
@@ -72,7 +73,7 @@ export function App(): VNode {
         )}
       </div>
       <Toasts />
-    </SessionContext.Provider>
+    </SessionProvider>
   );
 }
 

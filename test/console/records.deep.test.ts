@@ -16,7 +16,8 @@ import { startServer } from "../support/server.ts";
 test("the members of JSON are found at every level", () => {
   const rebuilt = (text: string, range: Range): string => {
     if (!isContainer(text, range[0])) return text.slice(...range);
-    const members = membersOf(text, range).map(
+    const { count, slice } = membersOf(text, range);
+    const members = slice(0, count).map(
       ({ name, value }) => (name ? `${text.slice(...name)}:` : "") + rebuilt(text, value),
     );
     return text.charAt(range[0]) + members.join() + text.charAt(range[1] - 1);

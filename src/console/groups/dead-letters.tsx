@@ -29,18 +29,18 @@ interface Letter {
 interface Letters {
   /** The range that was read, as a text to compare. */
   readonly range: string;
+  /** The older ones may have been sent again already. */
   readonly newestFirst: readonly Letter[];
 }
 
 async function loadLetters(
   name: string,
-  count: number,
   signal: AbortSignal,
   known: Letters | undefined,
 ): Promise<Letters> {
   const topic = log.topic(name, { partition: 0 });
   const { lowest, next } = await topic.offsets({ signal });
-  const from = Math.max(lowest, next - Math.min(count, limits.recordRows));
+  const from = Math.max(lowest, next - limits.recordRows);
   const range = `${from} ${next}`;
   if (known?.range === range) return known;
   const newestFirst: Letter[] = [];
@@ -75,34 +75,34 @@ export function DeadLetters({ group, topic, may, suffix }: FailuresProps): VNode
     may.get(topic.topic)?.changeGroups === true && ofLetters?.changeGroups === true;
   const { data, error } = usePoll<Letters>(
     mayRead && deadRecords > 0 ? deadTopic : undefined,
-    (signal, known) => loadLetters(deadTopic, deadRecords, signal, known),
+    (signal, known) => loadLetters(deadTopic, signal, known),
   );
-  const [dialog, open] = useState<"redrive" | "discard">();
+  const [dialog, open] = useState<"redrive" | "delete">();
   const close = (): void => open(undefined);
   const redrive = async (signal: AbortSignal): Promise<void> => {
     const { records } = await log.redriveGroup(group, { topic: topic.topic, signal });
     toast(`The group gets ${plural(records, "dead letter")} again.`);
   };
-  const discard = async (signal: AbortSignal): Promise<void> => {
+  const remove = async (signal: AbortSignal): Promise<void> => {
     await log.deleteTopic(deadTopic, { signal });
     toast("The dead letters were deleted.");
   };
   const actions = (
     <>
       {ofLetters?.administer && (
-        <Button kind="quiet" onClick={() => open("discard")}>
-          Discard
+        <Button kind="quiet" icon="trash" onClick={() => open("delete")}>
+          Delete all
         </Button>
       )}
       {mayRedrive && (
         <Button icon="redo" onClick={() => open("redrive")}>
-          Send again
+          Send all again
         </Button>
       )}
     </>
   );
   const note = mayRead
-    ? "These records have failed for good, and the group has continued without them."
+    ? "The group has continued without these records. Correct the cause, and send them again."
     : `Reading them needs the permission “consume” for ${deadTopic}.`;
   return (
     <>
@@ -116,7 +116,7 @@ export function DeadLetters({ group, topic, may, suffix }: FailuresProps): VNode
           {data && (
             <>
               <ul class="failures">
-                {data.newestFirst.map(({ offset, key, ...rest }) => (
+                {data.newestFirst.slice(0, deadRecords).map(({ offset, key, ...rest }) => (
                   <Failure
                     {...rest}
                     key={offset}
@@ -151,16 +151,17 @@ export function DeadLetters({ group, topic, may, suffix }: FailuresProps): VNode
           </p>
         </FormDialog>
       )}
-      {dialog === "discard" && (
+      {dialog === "delete" && (
         <ConfirmDialog
-          title="Discard the dead letters?"
-          action="Discard"
+          title="Delete all dead letters?"
+          action="Delete dead letters"
           name={deadTopic}
-          onSubmit={discard}
+          onSubmit={remove}
           onClose={close}
         >
-          Their topic is deleted, with those that were sent again and are not finished. The group
-          never handles these records. This cannot be undone.
+          The group will not handle them, nor those that were sent again and are not finished. Their
+          topic is deleted, which cannot be undone. The original records in{" "}
+          <strong>{topic.topic}</strong> are not changed.
         </ConfirmDialog>
       )}
     </>

@@ -60,7 +60,7 @@ export function ResetDialog(
   };
   const members = memberCount(group);
   return (
-    <FormDialog title="Reset offsets" action="Reset" onSubmit={reset} onClose={onClose}>
+    <FormDialog title="Reset offsets" action="Reset" isDangerous onSubmit={reset} onClose={onClose}>
       {members > 0 && (
         <Notice tone="warning">
           The group has {plural(members, group.kind === "kafka" ? "member" : "worker")}. Stop{" "}

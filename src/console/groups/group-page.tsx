@@ -7,9 +7,10 @@ import {
   Badge,
   Button,
   Chart,
-  Empty,
   formatCount,
   formatShort,
+  isMissing,
+  Missing,
   Notice,
   PageHeader,
   plural,
@@ -57,25 +58,11 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
   const permissions = usePermissions([...topics, ...consumed.map(({ deadTopic }) => deadTopic)]);
   const may = useLatest(permissions.data);
   const title = printable(name) || "Group";
-  if (
-    error !== undefined &&
-    ["UNKNOWN_GROUP", "INVALID_ARGUMENT", "PERMISSION_DENIED"].includes(error.code)
-  ) {
-    const isDenied = error.code === "PERMISSION_DENIED";
+  if (error !== undefined && isMissing(error)) {
     return (
       <>
         <PageHeader title={title} parent={PARENT} />
-        <div class="card">
-          <Empty
-            icon={isDenied ? "lock" : "search"}
-            title={isDenied ? "You may not see this group" : "Group not found"}
-            text={sentence(error.message)}
-          >
-            <a class="button" href={PARENT.href}>
-              Show all groups
-            </a>
-          </Empty>
-        </div>
+        <Missing what="group" error={error} href={PARENT.href} />
       </>
     );
   }
@@ -108,7 +95,7 @@ export function GroupPage({ name }: { readonly name: string }): VNode {
       <Chart
         title="Lag"
         note="since this page was opened"
-        lines={["records"]}
+        lines={[group?.lagRecords === 1 ? "record" : "records"]}
         format={formatShort}
         points={data?.lag ?? NO_POINTS}
         idleText="Measuring…"
@@ -200,7 +187,8 @@ function Notices({ group }: { readonly group: GroupDetails }): VNode {
       )}
       {skipped > 0 && (
         <Notice tone="warning" title={`The group has missed ${plural(skipped, "record")}.`}>
-          Retention or an erasure came first. To prevent this, keep records longer, or add workers.
+          Records were deleted before the group had finished them. If retention was the cause, keep
+          records longer, or add workers.
         </Notice>
       )}
       {group.omitted > 0 && (

@@ -16,7 +16,7 @@ const countOrNone = (count: number | null): VNode | string =>
 
 function id(text: string | null): VNode {
   return text ? (
-    <span class="mono" title={text}>
+    <span class="mono" title={printable(text)}>
       {printable(text)}
     </span>
   ) : (
@@ -95,7 +95,7 @@ function KafkaMembers({ group: { members, partitions } }: Of): VNode {
     {
       title: "Client",
       cell: ({ clientId }) => (
-        <span class="name" title={clientId}>
+        <span class="name" title={printable(clientId)}>
           {printable(clientId)}
         </span>
       ),

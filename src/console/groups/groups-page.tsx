@@ -31,7 +31,7 @@ const COLUMNS: readonly Column<GroupSummary>[] = [
   {
     title: "Group",
     cell: ({ name }) => (
-      <a class="name" href={groupHref(name)} title={name}>
+      <a class="name" href={groupHref(name)} title={printable(name)}>
         {printable(name)}
       </a>
     ),

@@ -76,6 +76,7 @@ export function StuckKeys({ group, topic, may, suffix }: FailuresProps): VNode {
     loadKeys(readable, signal, known),
   ).data;
   const [skipped, setSkipped] = useState<Stuck>();
+  const skippedKey = skipped && keys?.get(skipped.id);
   const titleOf = (row: Stuck): string => keys?.get(row.id) || placeOf(row);
   const skip = async (
     { partition, offset, redriven }: Stuck,
@@ -128,8 +129,9 @@ export function StuckKeys({ group, topic, may, suffix }: FailuresProps): VNode {
           onClose={() => setSkipped(undefined)}
         >
           <p>
-            <strong>{placeOf(skipped)}</strong> becomes a dead letter, and the later records of its
-            key continue. You can send it again later.
+            <strong>{placeOf(skipped)}</strong> becomes a dead letter, and the later records of{" "}
+            {skippedKey ? <code class="literal">{skippedKey}</code> : "its key"} continue. You can
+            send it again later.
           </p>
         </FormDialog>
       )}

@@ -15,7 +15,7 @@ export interface ChartProps {
   readonly lines: readonly string[];
   readonly points: readonly Point[];
   readonly format: (value: number) => string;
-  /** Shown while no point has a value. */
+  /** Shown while there is no line to draw. */
   readonly idleText: string;
 }
 
@@ -25,7 +25,9 @@ const TICK_SECONDS = [15, 30, 60, 120, 300];
 /** The next round number whose half is round too. */
 function axisEnd(max: number): number {
   const power = 10 ** Math.floor(Math.log10(max));
-  return power * ([1, 1.2, 1.6, 2, 3, 4, 6, 8].find((factor) => factor * power >= max) ?? 10);
+  // The axis of a few records has no fractions.
+  const factors = power === 1 ? [2, 4, 6, 8] : [1, 1.2, 1.6, 2, 3, 4, 6, 8];
+  return power * (factors.find((factor) => factor * power >= max) ?? 10);
 }
 
 function optionsOf(
@@ -148,7 +150,8 @@ export function Chart(props: ChartProps): VNode {
   }, [points]);
   const pointed = cursor === undefined ? undefined : points[cursor];
   const shown = pointed ?? points.at(-1);
-  const isIdle = points.every(({ values }) => values.every((value) => value === null));
+  const isIdle =
+    points.length < 2 || points.every(({ values }) => values.every((value) => value === null));
   return (
     <section class="card chart" aria-labelledby={id}>
       <div class="chart-title">

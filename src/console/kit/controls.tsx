@@ -1,6 +1,6 @@
 /** Buttons and the fields of forms. */
 import type { ComponentChildren, VNode } from "preact";
-import { useEffect, useId, useRef, useState } from "preact/hooks";
+import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import * as limits from "../limits.ts";
 import { Icon, type IconName } from "./icon.tsx";
 import { toast } from "./toast.tsx";
@@ -81,6 +81,9 @@ export function CopyButton({
   );
 }
 
+/** The attributes of a field whose text the browser must not complete or correct. */
+export const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: false } as const;
+
 export interface FieldProps {
   readonly label: ComponentChildren;
   readonly hint?: ComponentChildren;
@@ -118,10 +121,13 @@ export interface SearchBoxProps {
 export function SearchBox({ label, value, onChange }: SearchBoxProps): VNode {
   const [typed, setTyped] = useState(value);
   const input = useRef<HTMLInputElement>(null);
-  useEffect(() => setTyped(value), [value]);
-  useEffect(() => {
+  const latestOnChange = useRef(onChange);
+  latestOnChange.current = onChange;
+  // `useEffect` runs after the next frame: it would undo a key, or leave the timer to the next page.
+  useLayoutEffect(() => setTyped(value), [value]);
+  useLayoutEffect(() => {
     if (typed === value) return undefined;
-    const timer = setTimeout(() => onChange(typed), limits.typingPauseMs);
+    const timer = setTimeout(() => latestOnChange.current(typed), limits.typingPauseMs);
     return () => clearTimeout(timer);
   }, [typed]);
   useEffect(() => {
@@ -143,9 +149,7 @@ export function SearchBox({ label, value, onChange }: SearchBoxProps): VNode {
         aria-label={label}
         aria-keyshortcuts="/"
         placeholder={label}
-        autocomplete="off"
-        autocapitalize="off"
-        spellcheck={false}
+        {...VERBATIM}
         value={typed}
         onInput={(event) => setTyped(event.currentTarget.value)}
       />

@@ -1,9 +1,11 @@
 import type { ComponentChildren, VNode } from "preact";
 import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { printable } from "../../base/index.ts";
+import { ProglogError } from "../../browser/index.ts";
 import { useAction } from "../state/poll.ts";
-import { Button, Field } from "./controls.tsx";
+import { Button, Field, VERBATIM } from "./controls.tsx";
 import { Notice, sentence } from "./surfaces.tsx";
+import { toast } from "./toast.tsx";
 
 export interface FormDialogProps {
   readonly title: string;
@@ -25,9 +27,14 @@ export function FormDialog(props: FormDialogProps): VNode {
   const { isBusy, error, run } = useAction();
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const close = (): void => dialog.current?.close();
+  // Closing the dialog does not take back a request that was sent.
+  const report = (caught: unknown): never => {
+    if (dialog.current?.open !== true) toast(sentence(ProglogError.from(caught).message), "error");
+    throw caught;
+  };
   const submit = (event: Event): void => {
     event.preventDefault();
-    if (canSubmit) run((signal) => onSubmit(signal).then(close));
+    if (canSubmit) run((signal) => onSubmit(signal).then(close, report));
   };
   return (
     <dialog ref={dialog} aria-labelledby={id} onClose={onClose}>
@@ -38,7 +45,7 @@ export function FormDialog(props: FormDialogProps): VNode {
           {error && <Notice tone="danger">{sentence(error.message)}</Notice>}
         </div>
         <div class="dialog-footer">
-          <Button onClick={close}>Cancel</Button>
+          <Button onClick={close}>{isBusy ? "Close" : "Cancel"}</Button>
           <Button submit kind={isDangerous ? "danger" : "primary"} disabled={!canSubmit}>
             {action}
           </Button>
@@ -64,9 +71,7 @@ export function ConfirmDialog(props: FormDialogProps & { readonly name: string }
         {(control) => (
           <input
             {...control}
-            autocomplete="off"
-            autocapitalize="off"
-            spellcheck={false}
+            {...VERBATIM}
             value={typed}
             onInput={(event) => setTyped(event.currentTarget.value)}
           />

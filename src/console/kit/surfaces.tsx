@@ -145,6 +145,41 @@ export function Empty({ icon, title, text, children }: EmptyProps): VNode {
   );
 }
 
+interface MissingProps {
+  readonly what: "topic" | "group";
+  readonly error: ProglogError;
+  /** The address of the list. */
+  readonly href: string;
+}
+
+/** Whether a page has nothing to show, also not its last answer. */
+export function isMissing({ code }: ProglogError): boolean {
+  return ["UNKNOWN_LOG", "UNKNOWN_GROUP", "INVALID_ARGUMENT", "PERMISSION_DENIED"].includes(code);
+}
+
+/** Stands in for a topic or group that does not exist, or that the client may not see. */
+export function Missing({ what, error, href }: MissingProps): VNode {
+  const isDenied = error.code === "PERMISSION_DENIED";
+  const text = isDenied
+    ? "The access list gives the certificate of this browser no permission for it."
+    : error.code === "INVALID_ARGUMENT"
+      ? sentence(error.message)
+      : "If a client creates it, it appears here.";
+  return (
+    <div class="card">
+      <Empty
+        icon={isDenied ? "lock" : "search"}
+        title={isDenied ? `You may not see this ${what}` : `This ${what} does not exist`}
+        text={text}
+      >
+        <a class="button" href={href}>
+          Show all {what}s
+        </a>
+      </Empty>
+    </div>
+  );
+}
+
 /** Code to copy, by the name of its language or tool. */
 export function Snippets({ of }: { readonly of: Readonly<Record<string, string>> }): VNode {
   const names = Object.keys(of);
@@ -154,7 +189,11 @@ export function Snippets({ of }: { readonly of: Readonly<Record<string, string>>
   return (
     <div class="snippets">
       <div class="snippets-bar">
-        <Segmented label="Kind of example" options={options} value={chosen} onChange={choose} />
+        {names.length > 1 ? (
+          <Segmented label="Kind of example" options={options} value={chosen} onChange={choose} />
+        ) : (
+          <span class="snippets-name">{chosen}</span>
+        )}
         <CopyButton text={code}>Copy</CopyButton>
       </div>
       <pre>{code}</pre>

@@ -58,7 +58,7 @@ export function OverviewPage(): VNode {
       {isUnused && permissions.data?.createTopics && (
         <Card
           title="Append a record"
-          note="Run this in a terminal. It creates the topic “orders”, and the charts begin to move."
+          note="This example creates the topic “orders”, and the charts begin to move."
         >
           <div class="card-body first-steps">
             <Snippets of={appendExamples("orders", true)} />
@@ -157,6 +157,7 @@ function Charts({ monitored }: { readonly monitored: Monitored | undefined }): V
 }
 
 function Unmonitored({ subject }: { readonly subject: string }): VNode {
+  const field = subject.includes(",") ? `"${printable(subject)}"` : printable(subject);
   const text = (
     <>
       You can use your <a href={hrefOf("/topics")}>topics</a> and{" "}
@@ -170,7 +171,7 @@ function Unmonitored({ subject }: { readonly subject: string }): VNode {
       <ListedServers />
       <div class="card">
         <Empty icon="lock" title="Charts and warnings need the permission “monitor”" text={text}>
-          <Snippets of={{ Policy: `p, ${printable(subject)}, default, monitor` }} />
+          <Snippets of={{ Policy: `p, ${field}, default, monitor` }} />
         </Empty>
       </div>
     </>

@@ -25,7 +25,7 @@ const IDENTITY: readonly Column<Listed>[] = [
   {
     title: "Server",
     cell: ({ name }) => (
-      <span class="name" title={name}>
+      <span class="name" title={printable(name)}>
         {printable(name)}
       </span>
     ),
@@ -46,7 +46,7 @@ const ADDRESS: Column<Listed> = {
   title: "Address",
   hiddenOn: "phone",
   cell: ({ rpcAddress }) => (
-    <span class="mono muted" title={rpcAddress}>
+    <span class="mono muted" title={printable(rpcAddress)}>
       {printable(rpcAddress)}
     </span>
   ),

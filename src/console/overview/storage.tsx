@@ -79,7 +79,7 @@ export function Archive({ archive }: { readonly archive: ArchiveStatus }): VNode
           </div>
           <div>
             <dt>Location</dt>
-            <dd class="mono" title={location}>
+            <dd class="mono" title={printable(location)}>
               {printable(location)}
             </dd>
           </div>

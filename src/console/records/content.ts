@@ -31,9 +31,17 @@ export function decode(bytes: Uint8Array): { readonly text: string; readonly isB
   return { text: text ?? LENIENT.decode(bytes), isBinary: text === undefined || BINARY.test(text) };
 }
 
+const DIGITS = "0123456789abcdef";
+
 /** `00 ff 1a` */
 export function hexOf(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join(" ");
+  // A string for each byte of a large record would block the page.
+  const codes = new Uint8Array(3 * bytes.length).fill(" ".charCodeAt(0));
+  bytes.forEach((byte, at) => {
+    codes[3 * at] = DIGITS.charCodeAt(byte >> 4);
+    codes[3 * at + 1] = DIGITS.charCodeAt(byte & 15);
+  });
+  return LENIENT.decode(codes.subarray(0, -1));
 }
 
 /** The first matches in the text of a field. */

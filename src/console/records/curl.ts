@@ -20,17 +20,18 @@ export function curlOf(
       ? {}
       : { headers: headers.map((each) => ({ key: each.key, ...fieldOf("value", each.value) })) }),
   });
-  const url = `${origin}/v1/records?topic=${topic}&partition=${partition}`;
+  const start = curlPost(`${origin}/v1/records?topic=${topic}&partition=${partition}`);
+  return `${start} --data-binary @- <<'JSON'\n${printableField(body)}\nJSON\n`;
+}
+
+/** A command that posts JSON, up to the option for its body. */
+export function curlPost(url: string): string {
+  const tls = ["--cacert ca.pem --cert client.pem --key client-key.pem"];
   return [
-    `curl '${url.replaceAll("'", "%27")}' \\`,
-    ...(origin.startsWith("https:")
-      ? ["  --cacert ca.pem --cert client.pem --key client-key.pem \\"]
-      : []),
-    "  -H 'content-type: application/json' --data-binary @- <<'JSON'",
-    printableField(body),
-    "JSON",
-    "",
-  ].join("\n");
+    `curl '${url.replaceAll("'", "%27")}'`,
+    ...(url.startsWith("https:") ? tls : []),
+    "-H 'content-type: application/json'",
+  ].join(" \\\n  ");
 }
 
 function fieldOf(name: string, bytes: Uint8Array | null): Record<string, string | null> {

@@ -11,13 +11,12 @@ import {
   FormDialog,
   Segmented,
   toast,
+  VERBATIM,
 } from "../kit/index.ts";
 import { log } from "../state/server.ts";
 import { curlOf } from "./curl.ts";
 import { rootOf } from "./json.ts";
 import { showView, type View } from "./view.ts";
-
-const VERBATIM = { autocomplete: "off", autocapitalize: "off", spellcheck: false } as const;
 
 interface PartitionSelectProps {
   readonly count: number;

@@ -113,6 +113,9 @@ export function FeedCard({ topic, view, mayProduce, onNewest }: FeedCardProps): 
   };
   // Rows must not move away while a person points at them, reads them, or tabs through them.
   const hold = (): void => setLive(false);
+  // The server has rejected the view itself, so there is nothing to pause or to continue.
+  if (state.error?.retryable === false && count === 0 && state.searched === 0)
+    return <Problem error={state.error} />;
   return (
     <>
       <Problem error={error} />

@@ -49,17 +49,17 @@ function Name({ of, name }: NodeProps): VNode | null {
 
 function Container(props: NodeProps): VNode {
   const { of, name, value, depth, lines, comma } = props;
-  const members = useMemo(() => membersOf(of.text, value), [of.text, value]);
+  const members = useMemo(() => membersOf(of.text, value), [of.text, value[0]]);
   const mark = of.marks[0]?.[0] ?? -1;
   const hasMark = mark >= value[0] && mark < value[1];
   const [isOpen, setOpen] = useState(
-    depth === 0 || (depth < limits.jsonOpenDepthMax && (hasMark || members.length <= lines)),
+    depth === 0 || (depth < limits.jsonOpenDepthMax && (hasMark || members.count <= lines)),
   );
   const [opening, closing] = [of.text.charAt(value[0]), of.text.charAt(value[1] - 1)];
   const unit = opening === "{" ? "field" : "item";
-  const focus = hasMark ? members.findIndex((member) => member.value[1] > mark) : 0;
-  const { from, to, before, after } = usePart(members.length, limits.jsonLines, unit, focus);
-  const count = plural(members.length, unit);
+  const [focus] = useState(() => (hasMark ? members.indexAt(mark) : 0));
+  const { from, to, before, after } = usePart(members.count, limits.jsonLines, unit, focus);
+  const count = plural(members.count, unit);
   const title =
     name && printable(of.text.slice(name[0], Math.min(name[1], name[0] + limits.jsonTextChars)));
   const shown = isOpen ? members.slice(from, to) : [];
@@ -68,7 +68,7 @@ function Container(props: NodeProps): VNode {
   // In a long list, the first member shows what the others look like.
   const linesOf = (at: number): number =>
     at === 0 && lines > 0 ? Math.max(lines / 3, share) : share;
-  const isEmpty = members.length === 0;
+  const isEmpty = members.count === 0;
   return (
     <>
       <div class="json-line">
@@ -104,7 +104,7 @@ function Container(props: NodeProps): VNode {
                 of={of}
                 depth={depth + 1}
                 lines={linesOf(at)}
-                comma={from + at < members.length - 1 ? "," : ""}
+                comma={from + at < members.count - 1 ? "," : ""}
               />
             ))}
             {after}

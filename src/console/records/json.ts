@@ -26,34 +26,57 @@ export function isContainer(text: string, start: number): boolean {
   return text[start] === "{" || text[start] === "[";
 }
 
-/** The members of an object or array in valid JSON. */
-export function membersOf(text: string, [start, end]: Range): Member[] {
-  const members: Member[] = [];
-  let at = start + 1;
-  const next = (): Range => {
-    while (" \t\r\n,:".includes(text.charAt(at)) && at < end) at += 1;
-    const first = at;
-    return [first, (at = first < end - 1 ? endOf(text, first) : end)];
-  };
-  for (let part = next(); part[0] < end - 1; part = next()) {
-    members.push(
-      text[start] === "{" ? { name: part, value: next() } : { name: undefined, value: part },
-    );
+export interface Members {
+  readonly count: number;
+  readonly slice: (from: number, to: number) => Member[];
+  /** The index of the first member that ends after this position. */
+  readonly indexAt: (position: number) => number;
+}
+
+/** The members of an object or array in valid JSON. A record can have 500,000, so they are kept as numbers. */
+export function membersOf(text: string, [start, end]: Range): Members {
+  const bounds: number[] = [];
+  for (let at = start + 1; at < end - 1;) {
+    if (kindAt(text, at) === SEPARATOR) at += 1;
+    else bounds.push(at, (at = endOf(text, at)));
   }
-  return members;
+  const stride = text[start] === "{" ? 4 : 2;
+  const count = bounds.length / stride;
+  const rangeAt = (at: number): Range => [bounds[at] ?? 0, bounds[at + 1] ?? 0];
+  const memberAt = (index: number): Member => ({
+    name: stride === 4 ? rangeAt(index * stride) : undefined,
+    value: rangeAt((index + 1) * stride - 2),
+  });
+  return {
+    count,
+    slice: (from, to) => Array.from({ length: to - from }, (_, at) => memberAt(from + at)),
+    indexAt: (position) => Math.floor(bounds.findIndex((each) => each > position) / stride),
+  };
+}
+
+const [OTHER, SEPARATOR, OPENING, CLOSING, QUOTE, ESCAPE] = [0, 1, 2, 3, 4, 5] as const;
+/** By the code of a character. */
+const KINDS = Uint8Array.from({ length: 128 }, (_, code) => {
+  const character = String.fromCharCode(code);
+  return 1 + [" \t\r\n,:", "{[", "}]", '"', "\\"].findIndex((each) => each.includes(character));
+});
+
+function kindAt(text: string, at: number): number {
+  const code = text.charCodeAt(at);
+  return code < KINDS.length ? (KINDS[code] ?? OTHER) : OTHER;
 }
 
 function endOf(text: string, start: number): number {
   let at = start;
   let depth = 0;
   do {
-    const character = text.charAt(at++);
-    if (character === '"') {
-      while (text[at] !== '"') at += text[at] === "\\" ? 2 : 1;
+    const kind = kindAt(text, at++);
+    if (kind === QUOTE) {
+      while (kindAt(text, at) !== QUOTE) at += kindAt(text, at) === ESCAPE ? 2 : 1;
       at += 1;
-    } else if (character === "{" || character === "[") depth += 1;
-    else if (character === "}" || character === "]") depth -= 1;
-    else if (depth === 0) while (!" \t\r\n,]}".includes(text.charAt(at))) at += 1;
+    } else if (kind === OPENING) depth += 1;
+    else if (kind === CLOSING) depth -= 1;
+    else if (depth === 0) while (kindAt(text, at) === OTHER) at += 1;
   } while (depth > 0);
   return at;
 }

@@ -45,7 +45,7 @@ export function usePart(total: number, step: number, unit: string, focus = 0): S
   const [[from, to], show] = useState<Range>([first, Math.min(total, first + step)]);
   const more = (count: number, word: string, range: Range): VNode | false =>
     count > 0 && (
-      <button type="button" class="more" onClick={() => show(range)}>
+      <button type="button" class="show-more" onClick={() => show(range)}>
         {plural(count, `${word} ${unit}`)}
       </button>
     );

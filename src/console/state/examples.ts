@@ -1,14 +1,14 @@
 /** The code that empty pages offer. The name of a topic has no character that a shell or JavaScript interprets. */
-
+import { curlPost } from "../records/curl.ts";
 import { rpcAddress } from "./server.ts";
 
 const DEFAULT_ADDRESS = "127.0.0.1:8400";
-const TLS_FLAGS = " --cacert ca.pem --cert root.pem --key root-key.pem";
 
+/** As in a checkout. Without the package, `npx proglog` would download and run another project. */
 function command(words: string): string {
   const address = rpcAddress.value;
   const isNeeded = /^[\w.:[\]-]+$/.test(address) && address !== DEFAULT_ADDRESS;
-  return `proglog ${words}${isNeeded ? ` --address '${address}'` : ""}`;
+  return `./proglog ${words}${isNeeded ? ` --address '${address}'` : ""}`;
 }
 
 function program(...lines: readonly string[]): string {
@@ -19,11 +19,10 @@ function program(...lines: readonly string[]): string {
 /** `create`: the topic may not exist yet. */
 export function appendExamples(topic: string, create = false): Record<string, string> {
   const url = `${location.origin}/v1/records?topic=${topic}&partition=all${create ? "&create=true" : ""}`;
-  const tls = location.protocol === "https:" ? ` \\\n ${TLS_FLAGS}` : "";
   const options = `{ partition: "all"${create ? ", create: true" : ""} }`;
   const creation = create ? `${command(`topic create ${topic}`)}\n` : "";
   return {
-    curl: `curl '${url}'${tls} \\\n  -H 'content-type: application/json' \\\n  -d '{"key": "ada", "value": "a book"}'`,
+    curl: `${curlPost(url)} \\\n  -d '{"key": "ada", "value": "a book"}'`,
     JavaScript: program(
       `const topic = log.topic("${topic}", ${options});`,
       'await topic.produce({ key: "ada", value: "a book" });',
@@ -32,9 +31,10 @@ export function appendExamples(topic: string, create = false): Record<string, st
   };
 }
 
+/** Both use the order `key`, because a group rejects a worker with another order. */
 export function consumeExamples(topic: string): Record<string, string> {
   return {
-    CLI: command(`consume -t ${topic} --group billing --follow`),
+    CLI: command(`consume -t ${topic} --group billing --order key --follow`),
     JavaScript: program(
       `const billing = log.topic("${topic}").consumer("billing");`,
       "await billing.run((record) => console.log(record.text()));",

@@ -28,6 +28,8 @@ export function usePaging(): Paging {
     setPrefix: (typed) => navigate(hrefOf(path, { prefix: typed }), { replace: true }),
     previous: after === "" ? undefined : () => open(earlier.get(after)),
     next: (lastName) => {
+      // After a double click, the list still shows the page before.
+      if (lastName === after) return;
       earlier.set(lastName, after);
       open(lastName);
     },

@@ -1,4 +1,4 @@
-import { useCallback, useEffect, useRef, useState } from "preact/hooks";
+import { useCallback, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { ProglogError } from "../../browser/index.ts";
 import * as limits from "../limits.ts";
 import { isReachable, isVisible } from "./server.ts";
@@ -78,10 +78,16 @@ export function usePoll<T>(
   const [state, setState] = useState<{ readonly key: string; readonly polled: Polled<T> }>();
   const latest = useRef(load);
   latest.current = load;
-  useEffect(() => {
+  // `useEffect` would end the poll only after the next frame, and an answer could move a paused list.
+  useLayoutEffect(() => {
     if (key === undefined) return undefined;
     const loadLatest: Load<T> = (signal, previous) => latest.current(signal, previous);
-    return poll(loadLatest, everyMs, (polled) => setState({ key, polled }));
+    const end = poll(loadLatest, everyMs, (polled) => setState({ key, polled }));
+    return () => {
+      end();
+      // The same key can return later, when this answer is out of date.
+      setState(undefined);
+    };
   }, [key, everyMs]);
   const isCurrent = state !== undefined && state.key === key;
   return isCurrent ? state.polled : { data: undefined, error: undefined };

@@ -1,5 +1,5 @@
 /** What all pages know: the permissions of the client, and the status of the server. */
-import { type Context, createContext } from "preact";
+import { type ComponentChildren, createContext, h, type VNode } from "preact";
 import { useContext } from "preact/hooks";
 import { isTopicName } from "../../base/index.ts";
 import type { ClientPermissions, ServerActivity, ServerStatus } from "../../browser/index.ts";
@@ -28,7 +28,7 @@ export interface Session {
 
 const NOTHING = { data: undefined, error: undefined };
 
-export const SessionContext: Context<Session> = createContext<Session>({
+const SessionContext = createContext<Session>({
   permissions: NOTHING,
   monitored: NOTHING,
 });
@@ -60,15 +60,19 @@ async function monitor(signal: AbortSignal, before: Monitored | undefined): Prom
   };
 }
 
-/** For the shell, so that the charts keep their history while another page is open. */
-export function useNewSession(): Session {
+/**
+ * Surrounds all pages, so that the charts keep their history while another page is open. A new status
+ * renders only the components that use it.
+ */
+export function SessionProvider({ children }: { readonly children: ComponentChildren }): VNode {
   const permissions = usePoll(
     "permissions",
     (signal) => log.permissions({ signal }),
     limits.permissionsPollMs,
   );
   const key = permissions.data?.monitor === true ? "status" : undefined;
-  return { permissions, monitored: usePoll(key, monitor, limits.statusPollMs) };
+  const value = { permissions, monitored: usePoll(key, monitor, limits.statusPollMs) };
+  return h(SessionContext.Provider, { value }, children) as VNode;
 }
 
 export type TopicPermissions = ClientPermissions["topics"][number];

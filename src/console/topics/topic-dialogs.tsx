@@ -12,6 +12,7 @@ import {
   TIME_UNIT_NAMES,
   TIME_UNITS,
   toast,
+  VERBATIM,
 } from "../kit/index.ts";
 import { navigate, topicHref } from "../state/router.ts";
 import { log } from "../state/server.ts";
@@ -47,9 +48,7 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
           <input
             {...control}
             placeholder="orders"
-            autocomplete="off"
-            autocapitalize="off"
-            spellcheck={false}
+            {...VERBATIM}
             value={name}
             onInput={(event) => setName(event.currentTarget.value)}
           />
@@ -230,8 +229,7 @@ function Others({ form, onChange }: FormProps): VNode {
             class="mono"
             rows={3}
             placeholder="max.message.bytes=65536"
-            spellcheck={false}
-            autocapitalize="off"
+            {...VERBATIM}
             value={form.others}
             onInput={(event) => onChange({ ...form, others: event.currentTarget.value })}
           />

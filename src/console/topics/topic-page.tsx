@@ -8,9 +8,10 @@ import {
   formatBytes,
   formatCount,
   formatShort,
+  isMissing,
+  Missing,
   PageHeader,
   Problem,
-  sentence,
   Stat,
   Tabs,
 } from "../kit/index.ts";
@@ -67,25 +68,11 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
       badges={data?.totals.isInternal && <Badge>Internal</Badge>}
     />
   );
-  if (
-    error !== undefined &&
-    ["UNKNOWN_LOG", "INVALID_ARGUMENT", "PERMISSION_DENIED"].includes(error.code)
-  ) {
-    const isDenied = error.code === "PERMISSION_DENIED";
+  if (error !== undefined && isMissing(error)) {
     return (
       <>
         {header}
-        <div class="card">
-          <Empty
-            icon={isDenied ? "lock" : "search"}
-            title={isDenied ? "You may not see this topic" : "Topic not found"}
-            text={sentence(error.message)}
-          >
-            <a class="button" href={hrefOf("/topics")}>
-              Show all topics
-            </a>
-          </Empty>
-        </div>
+        <Missing what="topic" error={error} href={hrefOf("/topics")} />
       </>
     );
   }

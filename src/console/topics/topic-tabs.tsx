@@ -63,7 +63,7 @@ export function Readers({
           <Empty
             icon="groups"
             title="No group reads this topic"
-            text="The workers of a group share the records, and the server stores their progress."
+            text="The workers of a group share the records, and the server stores their progress. A group of Kafka’s clients appears after its first commit."
           >
             {mayConsume && <Snippets of={consumeExamples(topic)} />}
           </Empty>
@@ -156,7 +156,7 @@ const SETTING_COLUMNS: readonly Column<Setting>[] = [
   {
     title: "Setting",
     cell: ({ name }) => (
-      <span class="mono" title={name}>
+      <span class="mono" title={printable(name)}>
         {printable(name)}
       </span>
     ),
@@ -164,7 +164,7 @@ const SETTING_COLUMNS: readonly Column<Setting>[] = [
   {
     title: "Value",
     cell: (setting) => (
-      <span class="row" title={setting.value}>
+      <span class="row" title={printable(setting.value)}>
         <span class="mono truncated">{printable(setting.value)}</span>
         <span class="faint">{meaningOf(setting)}</span>
       </span>

@@ -137,7 +137,7 @@ export function TopicsPage(): VNode {
           onChange={setPrefix}
         />
       </div>
-      <Problem error={polled.error} />
+      <Problem error={polled.error ?? permissions.error} />
       {(data !== undefined || polled.error === undefined) && (
         <div class="card">
           {rows?.length === 0 ? (
@@ -205,7 +205,7 @@ function Readers({
           key={group}
           class="chip"
           href={groupHref(group)}
-          title={`${group}: ${plural(lagRecords, "record")} behind`}
+          title={`${printable(group)}: ${plural(lagRecords, "record")} behind`}
         >
           <span class="truncated">{printable(group)}</span> <b>{formatShort(lagRecords)}</b>
         </a>

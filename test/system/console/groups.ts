@@ -5,12 +5,12 @@ import { connect } from "../../../src/browser/index.ts";
 import { startTestServer } from "../../../src/testing/index.ts";
 import { until } from "../../support/cluster.ts";
 import { commitOffsets, ODD_NAME } from "../../support/consumer-groups.ts";
-import { expectAccessible, MARKUP, untilFigure, visit } from "./rig.ts";
+import { expectAccessible, expectMessage, MARKUP, untilFigure, visit } from "./rig.ts";
 
 const HOUR_MS = 3_600_000;
 
 export function groupTests(): void {
-  test("a person skips a stuck record, sends its dead letter again, and discards another", async () => {
+  test("a person skips a stuck record, sends its dead letter again, and deletes another", async () => {
     await using server = await startTestServer({ topics: ["orders"] });
     await using visitor = await visit(`${server.httpUrl}/console/groups`);
     const { page } = visitor;
@@ -40,7 +40,7 @@ export function groupTests(): void {
     await page.getByRole("img", { name: /^Lag in the last .* to 2,/ }).waitFor();
     await expectAccessible(page);
 
-    await dead.getByRole("button", { name: "Discard" }).click();
+    await dead.getByRole("button", { name: "Delete all" }).click();
     await dialog.getByLabel("to confirm").fill("orders.billing.dead");
     await page.keyboard.press("Enter");
     await untilFigure(page, "Dead letters", "0");
@@ -51,7 +51,7 @@ export function groupTests(): void {
     await until(() => handled.includes("behind"), "the key does not continue");
 
     isRepaired = true;
-    await dead.getByRole("button", { name: "Send again" }).click();
+    await dead.getByRole("button", { name: "Send all again" }).click();
     await dialog.getByRole("button", { name: "Send again" }).click();
     await untilFigure(page, "Dead letters", "0");
     await until(() => handled.includes("poison"), "the dead letter is not handled");
@@ -114,8 +114,9 @@ export function groupTests(): void {
 
     await page.getByRole("button", { name: "Delete group" }).click();
     await dialog.getByLabel("to confirm").fill(MARKUP);
-    await page.keyboard.press("Enter");
-    await page.getByText(`The group ${MARKUP} was deleted.`).waitFor();
+    await expectMessage(page, `The group ${MARKUP} was deleted.`, () =>
+      page.keyboard.press("Enter"),
+    );
     await assert.rejects(log.describeGroup(MARKUP), { code: "UNKNOWN_GROUP" });
   });
 }

@@ -1,12 +1,15 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
+import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import type { Page } from "playwright-core";
+import { connect } from "../../../src/browser/index.ts";
 import { startTestServer } from "../../../src/testing/index.ts";
+import { until } from "../../support/cluster.ts";
 import { makeFolder } from "../../support/program.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
-import { expectAccessible, untilFigure, visit } from "./rig.ts";
+import { CLIPBOARD, copiedBy, expectAccessible, untilFigure, visit } from "./rig.ts";
 
 const OUTAGE = "The server does not answer.";
 
@@ -47,21 +50,29 @@ export function overviewTests(): void {
     assert.equal(await page.evaluate("window.isSameDocument"), true);
   });
 
-  test("the example of an unused server works, and the charts describe what follows", async () => {
-    await using server = await startTestServer();
-    await using visitor = await visit(`${server.httpUrl}/console/`, {
-      permissions: ["clipboard-read", "clipboard-write"],
-    });
+  test("the example of an unused server works, and the charts and the archive show what follows", async (t) => {
+    const location = join(makeFolder(t), "archive");
+    await using server = await startTestServer({ settings: { archive: location } });
+    await using visitor = await visit(`${server.httpUrl}/console/`, CLIPBOARD);
     const { page } = visitor;
-    await page.getByRole("button", { name: "Copy" }).click();
-    await page.getByText("Copied").waitFor();
+    const command = await copiedBy(page, "Copy");
     await expectAccessible(page);
-    const command = await page.evaluate<string>("navigator.clipboard.readText()");
     await promisify(execFile)("/bin/sh", ["-c", command]);
     assert.equal((await server.client().topic("orders").read(0)).text(), "a book");
     await page.getByRole("img", { name: /^Appends in the last .* highest (?!0\.$)/ }).waitFor();
     await page.getByRole("img", { name: /^Append latency in the last .*p99: .* m?s/ }).waitFor();
     await page.getByText("Append a record").waitFor({ state: "hidden" });
+
+    const archive = page.getByRole("region", { name: "Archive" });
+    const fact = (name: string) => archive.locator(".facts > div", { hasText: name }).locator("dd");
+    const { commitIndex } = await connect(server.httpUrl).status();
+    await until(
+      async () => Number(await fact("Archived index").innerText()) >= commitIndex,
+      "the record is not shown as archived",
+    );
+    await archive.getByText("Archiving").waitFor();
+    await fact("Lag").getByText("None").waitFor();
+    assert.equal(await fact("Location").innerText(), location);
   });
 
   test("eight tabs keep working, and a hidden one sends nothing", async () => {

@@ -2,23 +2,9 @@ import assert from "node:assert/strict";
 import { exec } from "node:child_process";
 import { test } from "node:test";
 import { promisify } from "node:util";
-import type { Page } from "playwright-core";
 import { ClusterClient } from "../../../src/client/index.ts";
 import { startTestServer } from "../../../src/testing/index.ts";
-import { expectAccessible, MARKUP, visit } from "./rig.ts";
-
-const CLIPBOARD = { permissions: ["clipboard-read", "clipboard-write"] };
-
-async function copied(page: Page, button: string): Promise<string> {
-  await page.evaluate("navigator.clipboard.writeText('')");
-  await page.getByRole("button", { name: button }).click();
-  await page.getByRole("status").getByText("Copied").first().waitFor({ state: "attached" });
-  for (let tries = 0; tries < 1_000; tries++) {
-    const text = await page.evaluate<string>("navigator.clipboard.readText()");
-    if (text !== "") return text;
-  }
-  assert.fail("nothing was copied");
-}
+import { CLIPBOARD, copiedBy, expectAccessible, MARKUP, visit } from "./rig.ts";
 
 export function recordTests(): void {
   test("a person appends a record, reads it, and copies it; its text stays text", async () => {
@@ -50,7 +36,7 @@ export function recordTests(): void {
     await details.getByRole("radio", { name: "Hex" }).check();
     await details.getByText("7b 22 69 64").waitFor();
 
-    await promisify(exec)(await copied(page, "Copy as curl"));
+    await promisify(exec)(await copiedBy(page, "Copy as curl"));
     const [first, second] = [await orders.read(0), await orders.read(1)];
     assert.deepEqual(
       [second.key, second.text(), second.headers],
@@ -60,7 +46,7 @@ export function recordTests(): void {
     // Opening a record has paused the list.
     await page.getByText("1 new record").waitFor();
     assert.equal(await rows.count(), 1);
-    const link = await copied(page, "Copy link");
+    const link = await copiedBy(page, "Copy link");
     await page.getByRole("button", { name: "Resume" }).click();
     await rows.nth(1).waitFor();
 

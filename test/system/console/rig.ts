@@ -18,6 +18,9 @@ export const needsBrowser: { skip?: string } = skipUnless(PROGRAM !== undefined,
 
 /** Text of a user that would run a script if it became markup. */
 export const MARKUP = "<img src=x onerror=alert(1)>";
+export const CLIPBOARD: BrowserContextOptions = {
+  permissions: ["clipboard-read", "clipboard-write"],
+};
 export const DESKTOP = { width: 1360, height: 900 } as const;
 export const PHONE = { width: 390, height: 844 } as const;
 
@@ -112,6 +115,28 @@ export async function expectAccessible(page: Page): Promise<void> {
   const width = await page.evaluate<number>("document.documentElement.scrollWidth");
   assert.ok(width <= PHONE.width, `on a phone, the page is ${width} pixels wide`);
   await page.setViewportSize(size);
+}
+
+/** Does something that shows a message for a short time. Playwright's polling can miss it on a loaded machine. */
+export async function expectMessage(
+  page: Page,
+  text: string,
+  cause: () => Promise<void>,
+): Promise<void> {
+  await page.evaluate(`window.wasShown = new Promise((resolve, reject) => {
+    const text = ${JSON.stringify(text)};
+    const look = (changes) => changes.some(({ target }) => target.textContent === text) && resolve();
+    new MutationObserver(look).observe(document.body, { subtree: true, childList: true, characterData: true });
+    setTimeout(() => reject(new Error("the page has not shown: " + text)), ${PATIENCE_MS});
+  }), undefined`);
+  await cause();
+  await page.evaluate("window.wasShown");
+}
+
+/** Presses a button that copies, and returns the text. The visitor needs `CLIPBOARD`. */
+export async function copiedBy(page: Page, button: string): Promise<string> {
+  await expectMessage(page, "Copied", () => page.getByRole("button", { name: button }).click());
+  return page.evaluate<string>("navigator.clipboard.readText()");
 }
 
 /** Resolves when the figure with this label has that text. */

@@ -1,8 +1,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import type { Route } from "playwright-core";
 import { startTestServer } from "../../../src/testing/index.ts";
 import { commitOffsets } from "../../support/consumer-groups.ts";
-import { expectAccessible, MARKUP, untilFigure, visit } from "./rig.ts";
+import { expectAccessible, expectMessage, MARKUP, untilFigure, visit } from "./rig.ts";
 
 export function topicTests(): void {
   test("a person creates, changes and deletes a topic", async () => {
@@ -60,7 +61,7 @@ export function topicTests(): void {
     await page.getByText("Create your first topic").waitFor();
     await assert.rejects(client.describeTopic("orders"), { code: "UNKNOWN_LOG" });
     await page.goBack();
-    await page.getByText("Topic not found").waitFor();
+    await page.getByText("This topic does not exist").waitFor();
   });
 
   test("the list of topics has pages, a filter, rates, and the groups with their lag", async () => {
@@ -72,7 +73,11 @@ export function topicTests(): void {
     await using visitor = await visit(`${server.httpUrl}/console/topics`);
     const { page } = visitor;
     const link = (name: string) => page.getByRole("link", { name, exact: true });
-    await page.getByRole("button", { name: "Next page" }).click();
+    // The second click comes before the next page.
+    await page.getByRole("button", { name: "Next page" }).waitFor();
+    await page.evaluate(`(async () => {
+      for (const _ of [1, 2]) await document.querySelector('[aria-label="Next page"]').click();
+    })()`);
     await link(`${MARKUP} 3`).waitFor();
     await topic.produce({ value: "f" });
     await page.getByRole("row", { name: /^t57 1 6 .*\d ?\/s/ }).waitFor();
@@ -89,13 +94,26 @@ export function topicTests(): void {
     await expectAccessible(page);
     await page.goBack();
     await page.goBack();
-    assert.equal(await page.getByRole("searchbox").inputValue(), "t5");
+    assert.equal(await page.getByRole("searchbox", { name: "Filter" }).inputValue(), "t5");
   });
 
   test("the topic default gets a retention, and cannot be deleted", async () => {
     await using server = await startTestServer();
     await using visitor = await visit(`${server.httpUrl}/console/topic/settings?topic=default`);
     const { page } = visitor;
+    await page.getByRole("button", { name: "Change" }).click();
+    // A failure is shown also after its dialog was closed.
+    let hold: (route: Route) => void = () => undefined;
+    const held = new Promise<Route>((resolve) => (hold = resolve));
+    await page.route("**/v1/topics/change*", hold, { times: 1 });
+    await page.getByLabel("Keep records for").fill("1");
+    await page.keyboard.press("Enter");
+    await page.getByRole("button", { name: "Close" }).click();
+    const error = { error: { code: "PERMISSION_DENIED", message: "not today" } };
+    await expectMessage(page, "Not today.", async () =>
+      (await held).fulfill({ status: 403, json: error }),
+    );
+
     await page.getByRole("button", { name: "Change" }).click();
     await page.getByLabel("Keep records for").fill("30");
     await page.keyboard.press("Enter");
