@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import type { IncomingMessage } from "node:http";
-import type { Duplex } from "node:stream";
+import { PassThrough } from "node:stream";
 import { describe, test } from "node:test";
 import { OriginCheck } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
@@ -12,7 +12,7 @@ function request(host: string, localAddress: string): IncomingMessage {
   return { headers, rawHeaders, socket: { localAddress } } as unknown as IncomingMessage;
 }
 
-const PLAIN = {} as Duplex;
+const PLAIN = new PassThrough();
 
 describe("hosts", () => {
   const originCheck = new OriginCheck({ allowedOrigins: [], allowedHosts: [] });
@@ -89,7 +89,7 @@ test("with a client certificate, a page of the same site can link to the API, bu
     asked.headers["sec-fetch-site"] = "same-site";
     asked.headers["sec-fetch-mode"] = mode;
     asked.headers["sec-fetch-dest"] = destination;
-    return check.admit(asked, "other", { authorized } as unknown as Duplex);
+    return check.admit(asked, "other", Object.assign(new PassThrough(), { authorized }));
   };
   for (const [mode, destination] of Object.entries({ navigate: "iframe", "no-cors": "image" })) {
     assert.throws(() => admit(mode, destination, true), { code: "PERMISSION_DENIED" });

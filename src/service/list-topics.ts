@@ -139,13 +139,13 @@ function totalsOf(topic: ListedTopic, ids: TopicIds): TopicTotals {
 function totalsOfDefault(from: Topics, ids: TopicIds): TopicTotals {
   const { lowestOffset, highWatermark } = findPartition(from, DEFAULT_TARGET);
   const { retentionMs, retentionBytes } = from.retention;
+  const settings: Record<string, string> = {};
+  if (retentionMs > 0) settings["retention.ms"] = String(retentionMs);
+  if (retentionBytes > 0) settings["retention.bytes"] = String(retentionBytes);
   return {
     name: DEFAULT_TOPIC,
     id: ids.of(DEFAULT_TOPIC_ID),
-    settings: {
-      ...(retentionMs > 0 && { "retention.ms": String(retentionMs) }),
-      ...(retentionBytes > 0 && { "retention.bytes": String(retentionBytes) }),
-    },
+    settings,
     isInternal: false,
     partitions: 1,
     records: highWatermark - lowestOffset,
