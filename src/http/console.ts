@@ -5,7 +5,7 @@ import type { IncomingMessage } from "node:http";
 import { extname, join, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { quote } from "../api/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { ProglogError, withFields } from "../base/index.ts";
 import { declaredLength } from "./body.ts";
 import type { Exchange } from "./exchange.ts";
 import type { Headers } from "./origin.ts";
@@ -92,16 +92,17 @@ export class ConsoleFiles {
     const packed = accepts(request.headers["accept-encoding"], "gzip")
       ? files.get(name + GZIP_SUFFIX)
       : undefined;
-    const { bytes, etag } = packed ?? (files.get(name) as ConsoleFile);
-    const headers = {
-      ...SECURITY_HEADERS,
+    const file: ConsoleFile = packed ?? (files.get(name) as ConsoleFile);
+    const { bytes, etag } = file;
+    const headers = withFields(SECURITY_HEADERS, {
       etag,
       "cache-control": name.startsWith(ASSETS) ? "max-age=31536000, immutable" : "no-cache",
       vary: "Accept-Encoding",
-    };
+    });
     if (request.headers["if-none-match"]?.includes(etag) === true) exchange.empty(304, headers);
     else {
-      const encoded = packed === undefined ? headers : { ...headers, "content-encoding": "gzip" };
+      const encoded =
+        packed === undefined ? headers : withFields(headers, { "content-encoding": "gzip" });
       exchange.answer(200, TYPES[extname(name)] as string, bytes, encoded);
     }
   }

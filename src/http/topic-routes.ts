@@ -26,6 +26,7 @@ import {
   DEFAULT_TOPIC,
   ProglogError,
   topicSettingNotices,
+  withFields,
 } from "../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../base/index.ts";
 import { describeTopic, failureOf, listTopics, listTotals } from "../service/index.ts";
@@ -50,7 +51,9 @@ export async function getTopics(context: GatewayContext, exchange: Exchange): Pr
 /** `GET /v1/topics/totals?prefix=&after=&limit=`: the same with sums in place of partitions, and with `default`. */
 export async function getTotals(context: GatewayContext, exchange: Exchange): Promise<void> {
   const { topics, more } = await listTotals(context.topics, pageIn(exchange), exchange.access);
-  const json = topics.map(({ settings, ...totals }) => ({ ...snakeCased(totals), settings }));
+  const json = topics.map(({ settings, ...totals }) =>
+    withFields(snakeCased(totals), { settings }),
+  );
   exchange.json(200, { topics: json, more });
 }
 

@@ -53,7 +53,7 @@ export class LeaderStatus {
         this.#last = isOfLeader ? { status, atMs: this.#clock.monotonic() } : undefined;
       };
       this.#ask().then(end, (error: unknown) => {
-        if (!(error instanceof ProglogError)) reject(error as Error);
+        if (!(error instanceof ProglogError)) reject(error);
         end(undefined);
       });
     });

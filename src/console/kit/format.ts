@@ -24,7 +24,8 @@ export function plural(count: number, one: string, many = `${one}s`): string {
 
 function inLargestUnit(value: number, units: Readonly<Record<string, number>>): string {
   const all = Object.entries(units);
-  const [unit, size] = all.findLast(([, each]) => value >= each) ?? (all[0] as [string, number]);
+  const largest = all.findLast(([, each]) => value >= each) ?? all[0];
+  const [unit, size] = largest ?? ["", 1];
   const number = value / size;
   return `${(number >= 100 ? WHOLE : THREE_DIGITS).format(number)} ${unit}`;
 }

@@ -52,7 +52,7 @@ const ADDRESS: Column<Listed> = {
   ),
 };
 
-function stateOf({ isLeader, behindEntries, silentMs }: MemberStatus): VNode {
+function stateOf({ behindEntries, silentMs }: MemberStatus): VNode {
   if (silentMs !== null && silentMs >= limits.silentMsMax) {
     return <span class="row with-dot danger toned">Silent for {formatAge(silentMs)}</span>;
   }

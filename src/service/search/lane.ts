@@ -8,7 +8,7 @@ export class Lane {
   from: number;
   to: number;
   /** No record of the lane ranks before this. It only rises, which keeps the order of the partition. */
-  rank = -Infinity;
+  rank: number = -Infinity;
   /** One of its records had no place in the answer, so the next page continues there. */
   isClosed = false;
   deleted = 0;

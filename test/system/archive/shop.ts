@@ -106,7 +106,7 @@ export class Shop implements AsyncDisposable {
   async [Symbol.asyncDispose](): Promise<void> {
     this.#ending.abort();
     await Promise.race([this.#running.catch(() => undefined), sleep(10_000, 0, { ref: false })]);
-    this.#client.close();
+    await this.#client.close();
   }
 
   async #produce(): Promise<void> {
