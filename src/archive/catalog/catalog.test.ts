@@ -188,6 +188,8 @@ describe("a claim", () => {
     assert.equal((await viewOf(empty)).head.owner, "two");
     await assert.rejects(start(store, () => assert.fail("several voters")));
     assert.equal((await viewOf(store)).head.owner, "one");
+    const view = await start(store);
+    assert.deepEqual([view?.head.owner, view?.nextIndex, view?.head.goalIndex], ["two", 9, 12]);
     store.objects.delete("head");
     await assert.rejects(start(store), { code: "DATA_LOSS" });
     store.intercept = () => Promise.reject(storeDown());

@@ -82,7 +82,8 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   const catalog = new Catalog(ports, state, first.listing?.version);
   const epoch = state.head.epoch + 1;
   const own = kind === "continuous" ? [{ epoch, end: Infinity }] : [];
-  const goalIndex = first.commitIndex;
+  // A restore must still see that the former owner had entries which the archive lacks.
+  const goalIndex = request.log === undefined ? state.head.goalIndex : first.commitIndex;
   await catalog.update(({ head }) => {
     return { epoch, kind, owner, goalIndex, tails: [...head.tails, ...own] };
   });
