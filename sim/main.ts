@@ -3,14 +3,15 @@
  *
  *     npm run sim -- --seeds 1..200 --replicas 3,5        many short storms
  *     npm run sim -- --seeds 42 --replicas 3 --minutes 5  one longer storm
- *     npm run sim -- --subject core                       one of the five subjects; default: all
+ *     npm run sim -- --subject core                       one of the six subjects; default: all
  *     npm run sim -- --bug double-vote --seeds 1..100     with a planted bug
  *     npm run sim -- --list-bugs                          the names of the planted bugs
  *
  * The subject `cluster` runs `--replicas` whole servers, assembled as in the agent: they bootstrap
  * a cluster, add members and forward appends, and clients read from all of them. The subject `groups`
  * runs the coordinator of Kafka's groups, and `consumers` runs workers and their leases, both above a
- * model of the replicated log.
+ * model of the replicated log. The subject `archive` runs replicas with their writers, backups and
+ * restores, against a store that fails.
  *
  * Exits with status 1 if a rule was violated, and prints the command that repeats the run.
  */

@@ -2,9 +2,9 @@ import type { Violation } from "./checkers/index.ts";
 
 /**
  * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, the
- * coordinator of Kafka's groups, or consumers with their leases.
+ * coordinator of Kafka's groups, consumers with their leases, or replicas with their archive.
  */
-export type Subject = "core" | "replica" | "cluster" | "groups" | "consumers";
+export type Subject = "core" | "replica" | "cluster" | "groups" | "consumers" | "archive";
 
 export interface RunOptions {
   readonly seed: number;

@@ -5,7 +5,14 @@ import { runReplica } from "./replica/run.ts";
 
 export type { RunOptions, RunResult, Subject } from "./outcome.ts";
 
-export const SUBJECTS: readonly Subject[] = ["core", "replica", "cluster", "groups", "consumers"];
+export const SUBJECTS: readonly Subject[] = [
+  "core",
+  "replica",
+  "cluster",
+  "groups",
+  "consumers",
+  "archive",
+];
 
 /** Runs one seed. */
 export async function run(options: RunOptions): Promise<RunResult> {
@@ -24,6 +31,10 @@ export async function run(options: RunOptions): Promise<RunResult> {
     case "consumers": {
       const { runConsumers } = await import("./consumers/run.ts");
       return runConsumers(options);
+    }
+    case "archive": {
+      const { runArchive } = await import("./archive/run.ts");
+      return runArchive(options);
     }
   }
 }

@@ -6,7 +6,14 @@ import { assertStorms } from "./storm-seeds.ts";
  * A whole replica takes ten times as long as its core, and servers twice as long as that. `npm run prove
  * -- storms` has more.
  */
-const SEEDS = { core: 20, replica: 16, cluster: 8, groups: 20, consumers: 10 } as const;
+const SEEDS = {
+  core: 20,
+  replica: 16,
+  cluster: 8,
+  groups: 20,
+  consumers: 10,
+  archive: 6,
+} as const;
 
 for (const subject of SUBJECTS) {
   const seeds = SEEDS[subject];

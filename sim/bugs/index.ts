@@ -8,6 +8,7 @@
  * Invariants: a substitution matches exactly once, or it is an error, so that no bug is lost when the code
  * around it changes; a bug that nothing finds shows a gap in the faults or in the checkers.
  */
+import { ARCHIVE_BUGS } from "./archive-bugs.ts";
 import type { Bug, Mistake } from "./bug.ts";
 import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { CORE_BUGS } from "./core-bugs.ts";
@@ -28,6 +29,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...SERVER_BUGS,
   ...GROUP_BUGS,
   ...CONSUMER_BUGS,
+  ...ARCHIVE_BUGS,
 ];
 
 /** The bugs that have a finder. */

@@ -1,5 +1,6 @@
 import type { Subject } from "../outcome.ts";
 import { SCENARIOS } from "../scenarios/index.ts";
+import { ARCHIVE_BUGS } from "./archive-bugs.ts";
 import type { Finder, Mistake } from "./bug.ts";
 import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
@@ -21,6 +22,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   // Servers cost several times as much as replicas, and reach more states in a short time.
   if (SERVER_BUGS.includes(bug)) return { subject: "cluster", minutes: 0.4 };
   if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };
+  if (ARCHIVE_BUGS.includes(bug)) return { subject: "archive", minutes: 0.25 };
   if (bug.file.startsWith("src/groups")) return { subject: "groups", minutes: 1 };
   return { subject: bug.file.startsWith("src/raft") ? "core" : "replica", minutes: 1 };
 }
@@ -45,14 +47,15 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
     }
     return undefined;
   };
-  let arePlayed = false;
+  // No script has an archive.
+  let arePlayed = stage.subject === "archive";
   for (let seed = 1; spent() < cpuSecondsMax; seed++) {
     if (!arePlayed && spent() > SCRIPTS_AFTER_SECONDS) {
       arePlayed = true;
       const found = await byScripts();
       if (found !== undefined) return found;
     }
-    for (const replicas of [3, 5]) {
+    for (const replicas of stage.subject === "archive" ? [3] : [3, 5]) {
       const run = { ...stage, seed, replicas };
       runs += 1;
       const { violations } = await simulator.run(run);

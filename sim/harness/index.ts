@@ -17,4 +17,5 @@ export { Cluster } from "./cluster.ts";
 export { drain, recordsIn } from "./drain.ts";
 export { logUpTo, Machine, type ServedLog, type Site, stateOf } from "./machine.ts";
 export { Play } from "./play.ts";
-export { runStorm, worldOf } from "./storm.ts";
+export { Nemesis } from "./nemesis.ts";
+export { collectRejections, runStorm, worldOf } from "./storm.ts";

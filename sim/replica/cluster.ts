@@ -4,7 +4,7 @@ import { describeTopics, TopicLog } from "../checkers/index.ts";
 import { Cluster } from "../harness/index.ts";
 import { Network, type Swarm, type World } from "../world/index.ts";
 import { ContentDigests } from "./content.ts";
-import { ReplicaMachine } from "./machine.ts";
+import { type Companion, ReplicaMachine } from "./machine.ts";
 import { watchMessage, watchTopics } from "./wire.ts";
 
 const SPARES = 4;
@@ -29,12 +29,19 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
   readonly #digests = new ContentDigests();
   /** The number of replicas at the start. */
   readonly #replicas: number;
+  readonly #companionOf: ((machine: ReplicaMachine) => Companion) | undefined;
   #lastId: number;
   #sparesLeft = SPARES;
   #isChanging = false;
 
-  constructor(world: World, replicas: number, swarm?: Swarm) {
+  constructor(
+    world: World,
+    replicas: number,
+    swarm?: Swarm,
+    companionOf?: (machine: ReplicaMachine) => Companion,
+  ) {
     super(world, swarm);
+    this.#companionOf = companionOf;
     this.#replicas = replicas;
     this.#lastId = replicas;
     this.topicLog = this.swarm.topics ? new TopicLog(this.report) : undefined;
@@ -132,6 +139,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
       this.#send(from, message),
     );
     if (initial === NO_MEMBERS) machine.replicaId = ++this.#lastId;
+    machine.companion = this.#companionOf?.(machine);
     this.machines.push(machine);
     this.restart(machine);
     return machine;

@@ -141,10 +141,18 @@ export abstract class DiskMachine extends Machine {
   }
 }
 
+/** Code that runs in the process of a replica. Each life calls these in order, as far as it gets. */
+export interface Companion {
+  /** The replica starts when this resolves. */
+  opened(log: Log): Promise<void> | void;
+  started(replica: Replica): void;
+}
+
 /** A replica without a server around it: its messages go to `send`. */
 export class ReplicaMachine extends DiskMachine {
   replica: Replica | undefined;
   log: Log | undefined;
+  companion: Companion | undefined;
   #producers: ProducerTable = new ProducerTable();
   /** The configuration of an empty log. */
   #initial: Configuration;
@@ -204,6 +212,7 @@ export class ReplicaMachine extends DiskMachine {
     if (life !== this.process.life) return;
     this.log = log;
     this.#producers = producers;
+    if (this.companion !== undefined) await this.companion.opened(log);
     const replica = await Replica.start({
       log,
       producers,
@@ -230,6 +239,8 @@ export class ReplicaMachine extends DiskMachine {
         connect: () => undefined,
       },
     });
-    if (life === this.process.life) this.replica = replica;
+    if (life !== this.process.life) return;
+    this.replica = replica;
+    this.companion?.started(replica);
   }
 }

@@ -79,6 +79,8 @@ export const SIM_ENTERS: ReadonlySet<string> = new Set([
   "src/agent/cluster/forwarding.ts",
   "src/agent/dependencies.ts",
   "src/agent/work/work-router.ts",
+  "src/archive/packs/row.ts",
+  "src/archive/testing/memory-store.ts",
   "src/service/consume.ts",
   "src/service/memory/meter.ts",
   "src/service/tails/tails.ts",

@@ -1,0 +1,124 @@
+import {
+  AssertionError,
+  below,
+  chance,
+  DEFAULT_TARGET,
+  ProglogError,
+} from "../../src/base/index.ts";
+import type { ProducerIdentity, Random, TopicPartition } from "../../src/base/index.ts";
+import type { Log } from "../../src/log/index.ts";
+import type { Replica } from "../../src/replica/index.ts";
+import type { ReplicaMachine } from "../replica/machine.ts";
+import type { World } from "../world/index.ts";
+
+const TOPICS = { orders: 1, stock: 2 } as const;
+const TARGETS: readonly TopicPartition[] = [
+  DEFAULT_TARGET,
+  { topic: "orders", partition: 0 },
+  { topic: "stock", partition: 0 },
+  { topic: "stock", partition: 1 },
+];
+const CHANGES_PER_MINUTE = 90;
+
+/** Clients that append, delete and erase. They check nothing: the history has what was committed. */
+export class Load {
+  appends = 0;
+  acknowledged = 0;
+  topicRecords = 0;
+  readonly #random: Random;
+  readonly #stops: (() => void)[];
+  #producer: (ProducerIdentity & { sequence: number }) | undefined;
+
+  /** `leaders`: the machines that take requests now. */
+  constructor(world: World, perSecond: number, leaders: () => readonly ReplicaMachine[]) {
+    const random = (this.#random = world.random("load"));
+    const every = (perMinute: number, call: (replica: Replica, log: Log) => Promise<void>) =>
+      world.every(random, perMinute, () => {
+        for (const machine of leaders()) ask(machine, call);
+      });
+    this.#stops = [
+      every(60 * perSecond, (replica) => this.append(replica, this.#target())),
+      every(CHANGES_PER_MINUTE, (replica, log) => this.#change(replica, log)),
+    ];
+  }
+
+  stop(): void {
+    for (const stop of this.#stops) stop();
+  }
+
+  #target(): TopicPartition {
+    return TARGETS[below(this.#random, TARGETS.length)] as TopicPartition;
+  }
+
+  /** No value is a part of another one, so that objects can be searched for it. */
+  async append(replica: Replica, to: TopicPartition): Promise<void> {
+    const isDefault = to === DEFAULT_TARGET;
+    if (!isDefault && replica.topicTable.named(to.topic) === undefined) {
+      const partitions = TOPICS[to.topic as keyof typeof TOPICS];
+      return replica.changeTopic({ kind: "create", name: to.topic, partitions });
+    }
+    this.appends += 1;
+    const value = Buffer.from(`<${this.appends}>`.padEnd(below(this.#random, 500), "."));
+    const producer = isDefault ? this.#producer : undefined;
+    const stamp = producer && { ...producer, sequence: producer.sequence++ };
+    try {
+      await replica.append({ value }, isDefault ? { stamp } : { to });
+    } catch (error) {
+      if (stamp !== undefined) this.#producer = undefined;
+      throw error;
+    }
+    this.acknowledged += 1;
+    if (!isDefault) this.topicRecords += 1;
+  }
+
+  async #change(replica: Replica, log: Log): Promise<void> {
+    const random = this.#random;
+    const to = this.#target();
+    const draw = below(random, 20);
+    const rangeOf = (of: TopicPartition) =>
+      of === DEFAULT_TARGET ? replica : replica.recordsAt(of);
+    const { lowestOffset = 0, highWatermark = 0 } = rangeOf(to) ?? {};
+    if (draw < 7) {
+      // Also records that are deleted already.
+      const from = Math.max(0, highWatermark - 1 - below(random, 12));
+      await replica.eraseRecords(to, { from, to: Math.min(highWatermark, from + 2) });
+    } else if (draw < 11) {
+      await replica.removeBefore(to, Math.max(lowestOffset, highWatermark - below(random, 3)));
+    } else if (draw < 13) {
+      if (to !== DEFAULT_TARGET) await replica.changeTopic({ kind: "delete", name: to.topic });
+    } else if (draw < 15) {
+      this.#producer = { ...(await replica.createProducer("")), sequence: 0 };
+    } else if (draw < 18) {
+      await reclaim(log);
+    } else {
+      // All but one partition, or all: then the log start moves, and segments are deleted.
+      const kept = chance(random, 0.3) ? to : undefined;
+      for (const each of [...TARGETS].reverse()) {
+        const end = each === kept ? 0 : (rangeOf(each)?.highWatermark ?? 0);
+        if (each === DEFAULT_TARGET) await log.findTopicFront();
+        if (end > 0) await replica.removeBefore(each, end);
+      }
+    }
+  }
+}
+
+/** Rewrites segments sooner than the log would. As there, a segment may be deleted meanwhile. */
+export function reclaim(log: Log): Promise<void> {
+  return log.reclaim().catch((error: unknown) => {
+    if (error instanceof AssertionError) throw error;
+  });
+}
+
+/** Sends a request to a machine. Any `ProglogError` is an allowed answer. */
+export function ask(
+  machine: ReplicaMachine,
+  call: (replica: Replica, log: Log) => Promise<unknown>,
+): void {
+  machine.run(() => {
+    const { replica, log } = machine;
+    if (replica === undefined || log === undefined) return;
+    call(replica, log).catch((error: unknown) => {
+      if (!(error instanceof ProglogError)) throw error;
+    });
+  }, true);
+}

@@ -1,0 +1,179 @@
+/**
+ * The subject `archive`: replicas with their logs and the archive's writers, a store that refuses,
+ * delays and loses requests, backups, restores, and a server that competes for the archive.
+ * `auditor.ts` lists the rules.
+ */
+import { below, DEFAULT_TARGET, ProglogError, type Random } from "../../src/base/index.ts";
+import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
+import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
+import { ReplicaCluster } from "../replica/cluster.ts";
+import type { ReplicaMachine } from "../replica/machine.ts";
+import { Archiver, isExpected } from "./archiver.ts";
+import { NO_STORE_FAULTS } from "./bucket.ts";
+import { ask, Load, reclaim } from "./load.ts";
+import { Operator } from "./operator.ts";
+import { Rival } from "./rival.ts";
+import { Stage } from "./stage.ts";
+
+const RESTORES_PER_MINUTE = 15;
+const RIVAL_KILLS_PER_MINUTE = 6;
+const OUTAGE_MS_MAX = 8_000;
+/** After the faults. It allows for the longest backoff, twice. */
+const SETTLE_MS = 90_000;
+const LOOK_MS = 500;
+const LINES_SHOWN = 80;
+
+export async function runArchive(options: RunOptions): Promise<RunResult> {
+  const run = new ArchiveRun(options);
+  const { stage, cluster, play, load } = run;
+  const { world, violations } = stage;
+  const restore = collectRejections((error) => violations.push(violationOf(error)));
+  try {
+    await run.storm(60_000 * options.minutes);
+    await run.settle();
+  } catch (error) {
+    violations.push(violationOf(error));
+  } finally {
+    restore();
+  }
+  return {
+    simulatedMs: world.nowMs,
+    violations,
+    transcript: world.transcript.hash(),
+    lastEvents: violations.length > 0 ? world.transcript.tail(LINES_SHOWN) : [],
+    events: play.events,
+    appends: load.appends,
+    acknowledged: load.acknowledged,
+    topicRecords: load.topicRecords,
+    leaders: cluster.watch.elections.leaders.size,
+    counts: stage.counts,
+  };
+}
+
+class ArchiveRun {
+  readonly stage: Stage;
+  readonly cluster: ReplicaCluster;
+  readonly play: Play;
+  readonly load: Load;
+  readonly #archivers: Archiver[] = [];
+  readonly #rival: Rival;
+  readonly #operator: Operator;
+  readonly #random: Random;
+
+  constructor(options: RunOptions) {
+    const world = worldOf(options);
+    const stage = (this.stage = new Stage(world));
+    const { swarm } = stage.mixture;
+    this.#random = world.random("run");
+    this.cluster = new ReplicaCluster(world, options.replicas, swarm, (machine) => {
+      const archiver = new Archiver(stage, machine);
+      this.#archivers.push(archiver);
+      return archiver;
+    });
+    stage.violations = this.cluster.violations;
+    this.cluster.logStart.ordered(Infinity);
+    // Packs give way to the event loop between their steps, so it runs after every event.
+    this.play = new Play(this.cluster, true);
+    this.#rival = new Rival(stage);
+    this.#operator = new Operator(stage);
+    this.load = new Load(world, swarm.load, () =>
+      [this.cluster.leader() ?? [], this.#rival.machine].flat(),
+    );
+  }
+
+  async storm(ms: number): Promise<void> {
+    const { stage, cluster } = this;
+    const { world, mixture, archive } = stage;
+    const random = this.#random;
+    const nemesis = new Nemesis(cluster);
+    const anyArchiver = (): Archiver =>
+      this.#archivers[below(random, this.#archivers.length)] as Archiver;
+    const stops = [
+      world.every(random, RESTORES_PER_MINUTE, () => void this.#operator.restoreAny(archive)),
+      world.every(random, mixture.backups, () => this.#backUp(anyArchiver())),
+      world.every(random, mixture.outages, () => {
+        archive.bucket.downUntilMs = world.nowMs + below(random, OUTAGE_MS_MAX);
+        world.note("store down", archive.bucket.downUntilMs);
+      }),
+      world.every(random, RIVAL_KILLS_PER_MINUTE, () => this.#rival.restart()),
+      world.every(random, 20, () => ask(anyArchiver().machine, (_, log) => reclaim(log))),
+    ];
+    if (mixture.rival !== "none") world.after(below(random, ms), () => this.#rival.machine.start());
+    await this.play.run(ms);
+    for (const stop of stops) stop();
+    this.load.stop();
+    cluster.endFaults();
+    nemesis.stop();
+  }
+
+  #backUp(archiver: Archiver): void {
+    const { stage } = this;
+    const operator = this.#operator;
+    const check = async (index: number | undefined): Promise<void> => {
+      if (index === undefined) return;
+      stage.count("backups");
+      const refusal = await operator.restore(stage.backups, { kind: "index", index });
+      // Only the retention of a later backup can take it away.
+      if (refusal?.code === "INVALID_ARGUMENT" && stage.mixture.retentionMs === 0)
+        stage.report("A1", `a finished backup is not exact: ${refusal.message}`);
+      await operator.restoreAny(stage.backups);
+    };
+    archiver.machine.run(() => {
+      void archiver.backUp().then(check, (error: unknown) => {
+        if (!(error instanceof ProglogError && isExpected(error.code, error.message))) throw error;
+      });
+    }, true);
+  }
+
+  /** First only the store stays down. Then the archive must catch up, and become clean. */
+  async settle(): Promise<void> {
+    const { stage, cluster, play, load } = this;
+    const { archive, backups } = stage;
+    archive.bucket.downUntilMs = Infinity;
+    let hasAppended = false;
+    await this.#until("A5", () => {
+      const leader: ReplicaMachine | undefined = cluster.leader();
+      if (hasAppended) return cluster.hasConverged() ? undefined : cluster.describe();
+      if (leader !== undefined)
+        ask(leader, (replica) =>
+          load.append(replica, DEFAULT_TARGET).then(() => (hasAppended = true)),
+        );
+      return `no append commits while the store is down; ${cluster.describe()}`;
+    });
+    archive.bucket.downUntilMs = 0;
+    archive.bucket.faults = backups.bucket.faults = NO_STORE_FAULTS;
+    const all = [...this.#archivers, this.#rival];
+    for (const { machine, writer } of all) ask(machine, async () => writer?.flush());
+    await this.#until("I11", () => {
+      if (all.some(({ hasCaughtUp }) => hasCaughtUp)) return undefined;
+      const problems = all.map(
+        ({ machine, writer }) => `${machine.name}: ${writer?.status.problem}`,
+      );
+      return `no leader has archived its log; ${problems.join("; ")}`;
+    });
+    await this.#until("A3", async () => {
+      const view = await archive.look();
+      return archive.bucket.inFlight > 0 ? "requests continue" : view && archive.leftover(view);
+    });
+    if (play.violations.length > 0) return;
+    const refusal = await play.answer(this.#operator.restore(archive, { kind: "end" }));
+    if (refusal !== undefined) stage.report("A4", `after the faults: ${refusal.message}`);
+    for (const auditor of [archive, backups])
+      await play.answer(this.#operator.restoreEmptiest(auditor));
+  }
+
+  /** Runs until `missing` returns nothing. Its last text is the message of the violation. */
+  async #until(
+    rule: string,
+    missing: () => Promise<string | undefined> | string | undefined,
+  ): Promise<void> {
+    const { play, stage } = this;
+    const endMs = stage.world.nowMs + SETTLE_MS;
+    while (play.violations.length === 0) {
+      const what = await missing();
+      if (what === undefined) return;
+      if (stage.world.nowMs >= endMs) stage.report(rule, `after the faults: ${what}`);
+      await play.run(LOOK_MS);
+    }
+  }
+}

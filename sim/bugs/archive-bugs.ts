@@ -1,0 +1,96 @@
+import type { Mistake } from "./bug.ts";
+
+/** Mistakes in writing and restoring an archive. */
+export const ARCHIVE_BUGS: readonly Mistake[] = [
+  {
+    name: "uploads-uncommitted",
+    file: "src/log/copy/committed-entries.ts",
+    find: "return Math.min(commitIndex, syncedIndex);",
+    replace: "return syncedIndex;",
+    why: "a leader archives entries that are not committed",
+  },
+  {
+    name: "head-without-condition",
+    file: "src/archive/catalog/catalog.ts",
+    find: "store.swap(HEAD_KEY, bytes, this.#version, { signal })",
+    replace: "store.swap(HEAD_KEY, bytes, (await readHead(store))?.version, { signal })",
+    why: "a deposed writer overwrites the archive's `head`",
+  },
+  {
+    name: "head-before-pack",
+    file: "src/archive/catalog/catalog.ts",
+    find: "await retry(() => store.put(key, body, { signal }));",
+    replace: "void store.put(key, body, { signal }).catch(() => undefined);",
+    why: "a pack is listed before it is stored",
+  },
+  {
+    name: "claim-without-comparison",
+    file: "src/archive/catalog/claim.ts",
+    find: "if (listing === undefined || end === undefined) return commitIndex;",
+    replace: "if (commitIndex >= 0) return commitIndex;",
+    why: "a log with other entries continues the archive",
+  },
+  {
+    name: "tail-listed-before-claim",
+    file: "src/archive/catalog/claim.ts",
+    find: "if (last.listing === undefined) throw deposed(store);",
+    replace: "last = first;",
+    why: "a claim drops an upload that the former writer has counted",
+  },
+  {
+    name: "tail-counted-without-head",
+    file: "src/archive/writer/session.ts",
+    find: "await this.#catalog.confirm();",
+    replace: "",
+    why: "a deposed writer counts its uploads as archived",
+  },
+  {
+    name: "stale-tail-restored",
+    file: "src/archive/catalog/tail.ts",
+    find: " && object.nextIndex <= end;",
+    replace: " && end > 0;",
+    why: "a late upload of a deposed writer is a part of the archive",
+  },
+  {
+    name: "needs-ignored",
+    file: "src/archive/packs/source.ts",
+    find: "return hasEmptied ? (await this.barrier(signal)).commitIndex : 0;",
+    replace: "return 0;",
+    why: "a restore lacks records that were deleted after its target",
+  },
+  {
+    name: "hold-lost-at-restart",
+    file: "src/archive/writer/archive-writer.ts",
+    find: "options.source.hold(0);",
+    replace: "",
+    why: "a server deletes records that are in no pack before it has read `head`",
+  },
+  {
+    name: "later-erasure-skipped",
+    file: "src/archive/restore/restore.ts",
+    find: "      this.#erasures.add(erasure);",
+    replace: "if (erasure.index <= plan.index) this.#erasures.add(erasure);",
+    why: "a restore brings back records that were erased after its target",
+  },
+  {
+    name: "sweep-of-newer-epoch",
+    file: "src/archive/catalog/sweep.ts",
+    find: "await catalog.confirm();",
+    replace: "",
+    why: "a deposed writer deletes the objects of its successor",
+  },
+  {
+    name: "sweep-during-unknown-cas",
+    file: "src/archive/catalog/catalog.ts",
+    find: "await this.#settle();\n      const { head, packs } = this.#state;",
+    replace: "const { head, packs } = this.#state;",
+    why: "a sweep deletes a pack whose listing had no answer",
+  },
+  {
+    name: "starts-empty-after-error",
+    file: "src/archive/catalog/claim.ts",
+    find: "const found = await retry(() => readArchive(store, { signal }));",
+    replace: "const found = await readArchive(store, { signal }).catch(() => undefined);",
+    why: "a server that cannot read its archive starts with an empty log",
+  },
+];
