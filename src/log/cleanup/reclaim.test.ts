@@ -172,6 +172,55 @@ test("a follower computes the same state from entries without removed records", 
   assert.ok(follower.sizeBytes < 1.5 * log.sizeBytes, `${follower.sizeBytes}, ${log.sizeBytes}`);
 });
 
+/** Begins to reclaim an erased record, and stops when the search opens the state of a segment. */
+async function searching(seed: number) {
+  const disk = new FaultDisk({ random: seededRandom(seed) });
+  await prepare(disk);
+  const log = await openOn(disk, OPTIONS);
+  const people = create(log, "people");
+  while (log.segmentCount < 4) {
+    produce(log, [people], pad("secret"));
+    await commit(log);
+  }
+  const erasure = { topicId: people.topicId, partition: 0, from: 0, to: 1 };
+  put(log, ENTRY_TYPE.removal, encodeRemovals([], [erasure]));
+  put(log, ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: people.topicId }));
+  await commit(log);
+  const hold = disk.hold({ kind: "open", path: ".side" });
+  const reclaimed = log.reclaim();
+  const { path } = await hold.arrived;
+  disk.onCall = (call) => {
+    if (call.kind === "unlink" && call.path === path) setImmediate(() => hold.release());
+  };
+  return { disk, log, reclaimed };
+}
+
+test("retention can delete a segment during the search for erased records", async () => {
+  const { log, reclaimed } = await searching(6);
+  const trim = async (): Promise<void> => {
+    const start = { ...log.control.logStart, index: log.lastIndex };
+    while ((await log.startAt(start)) > 0);
+  };
+  await Promise.all([reclaimed, trim()]);
+  assert.equal(log.reclaimStatus.pendingErasures, 0);
+});
+
+test("a log can be replaced during the search for erased records", async () => {
+  const { disk, log, reclaimed } = await searching(7);
+  const state = {
+    apply: () => undefined,
+    encode: () => new Uint8Array(0),
+    restore: () => undefined,
+  };
+  const marker = await log.committedEntries.stateAt(log.lastIndex + 1, state);
+  // The old files are deleted then, and the log still lists them.
+  const hold = disk.hold({ kind: "open", path: `0${marker.firstIndex}.log` });
+  const reset = log.reset(marker);
+  await assert.rejects(reclaimed, { code: "UNAVAILABLE" });
+  hold.release();
+  await reset;
+});
+
 /** Changes one byte of the given text in the segments. */
 async function damage(disk: FaultDisk, text: string): Promise<void> {
   for (const name of disk.medium.names(DIRECTORY).filter((each) => each.endsWith(".log"))) {

@@ -138,9 +138,23 @@ export class Reclaim {
   }
 
   #inTurn(pause: Pause): Promise<boolean> {
-    const done = this.#step.then(() => this.#stepNow(pause));
+    const done = this.#step.then(() => this.#stepBesideDeletions(pause));
     this.#step = done.catch(() => undefined);
     return done;
+  }
+
+  /** Deletions wait only for a rewrite that has begun, not for the search that comes before it. */
+  async #stepBesideDeletions(pause: Pause): Promise<boolean> {
+    const { segments, repairLock } = this.#deps;
+    const { first } = segments;
+    const { cuts } = repairLock;
+    try {
+      return await this.#stepNow(pause);
+    } catch (error) {
+      if (!isError(error) || !("code" in error) || error.code !== "ENOENT") throw error;
+      if (segments.first !== first) return true;
+      throw repairLock.hasCutSince(cuts) ? changedMeanwhile() : error;
+    }
   }
 
   async #stepNow(pause: Pause): Promise<boolean> {

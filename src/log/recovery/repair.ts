@@ -32,6 +32,11 @@ export class RepairLock {
     return this.#cuts;
   }
 
+  /** Whether a truncation is running, or has run since `cuts` was read. */
+  hasCutSince(cuts: number): boolean {
+    return cuts !== this.#cuts || this.#isCutting;
+  }
+
   /** Truncates after the current replacement is done. Replacements prepared before are refused. */
   async cut(work: () => Promise<void>): Promise<void> {
     this.#cuts++;
@@ -51,7 +56,7 @@ export class RepairLock {
    */
   async place(cuts: number | false, work: () => Promise<void>): Promise<void> {
     const placed = this.#placing.then(() => {
-      if (cuts === this.#cuts && !this.#isCutting) return work();
+      if (cuts !== false && !this.hasCutSince(cuts)) return work();
       throw changedMeanwhile();
     });
     this.#placing = placed.catch(() => undefined);
