@@ -3,6 +3,7 @@ import type { Random } from "../../base/index.ts";
 import type { Pack } from "../packs/pack.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
+import { isMissingObject } from "../packs/stored.ts";
 import { bodyOf } from "../stores/body.ts";
 import type { ObjectStore } from "../stores/object-store.ts";
 import { encodeHead, HEAD_KEY, readHead, readHeadSummary } from "./head.ts";
@@ -73,7 +74,7 @@ export class Catalog {
 
   /** `version` is that of the stored `head`; undefined if there is none. */
   constructor(ports: CatalogPorts, state: CatalogState, version: string | undefined) {
-    this.ports = ports;
+    this.ports = { ...ports, retry: (step) => ports.retry(() => this.#asOwner(step)) };
     this.#state = state;
     this.#version = version;
   }
@@ -160,6 +161,16 @@ export class Catalog {
         epoch === head.epoch && serial > lastSerial;
       return { head, isUnused: (key, name) => !isLater(name) && !used.has(key) };
     });
+  }
+
+  /** A listed object that is missing is lost only if no successor can have replaced it. */
+  async #asOwner<T>(step: () => Promise<T>): Promise<T> {
+    try {
+      return await step();
+    } catch (error) {
+      if (isMissingObject(error)) await this.confirm();
+      throw error;
+    }
   }
 
   #newName(): RowName {
