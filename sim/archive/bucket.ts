@@ -28,6 +28,13 @@ export const NO_STORE_FAULTS: StoreFaults = {
   slow: 0,
 };
 
+/** Requests that a script keeps on their way. */
+export interface HeldRequests {
+  readonly isEmpty: boolean;
+  /** They arrive now, and no further ones are held. */
+  release(): void;
+}
+
 /** The objects of one archive, and the way to them. A request outlives the process that sent it. */
 export class Bucket {
   /** For the checkers: without delays and faults. */
@@ -41,6 +48,8 @@ export class Bucket {
   onReplaced: () => void = () => undefined;
   readonly #world: World;
   readonly #random: Random;
+  /** Returns whether it keeps the request, to `send` it later. */
+  #hold: ((process: Process, request: StoreRequest, send: () => void) => boolean) | undefined;
 
   constructor(world: World, name: string, faults: StoreFaults) {
     this.#world = world;
@@ -63,16 +72,38 @@ export class Bucket {
               if (onAnswer !== undefined) process.clock.after(0, onAnswer);
             }),
           );
-        const { arrivesMs, failsMs } = this.#fate();
-        if (failsMs !== undefined) answer(failsMs, () => reject(storeDown()));
-        if (arrivesMs === undefined) return;
-        this.inFlight += 1;
-        this.#world.after(arrivesMs, () => {
-          const result = this.#arrive(request, carryOut);
-          if (failsMs === undefined) answer(this.#delayMs(), () => resolve(result));
-        });
+        const send = (): void => {
+          const { arrivesMs, failsMs } = this.#fate();
+          if (failsMs !== undefined) answer(failsMs, () => reject(storeDown()));
+          if (arrivesMs === undefined) return;
+          this.inFlight += 1;
+          this.#world.after(arrivesMs, () => {
+            const result = this.#arrive(request, carryOut);
+            if (failsMs === undefined) answer(this.#delayMs(), () => resolve(result));
+          });
+        };
+        if (this.#hold?.(process, request, send) !== true) send();
       });
     return store;
+  }
+
+  /** Holds the requests of a process that have this method, and a key with this prefix. */
+  hold(of: Process, method: StoreRequest["method"], prefix: string): HeldRequests {
+    const held: (() => void)[] = [];
+    this.#hold = (process, request, send) => {
+      const isMeant = process === of && request.method === method && request.key.startsWith(prefix);
+      if (isMeant) held.push(send);
+      return isMeant;
+    };
+    return {
+      get isEmpty() {
+        return held.length === 0;
+      },
+      release: () => {
+        this.#hold = undefined;
+        for (const send of held) send();
+      },
+    };
   }
 
   #arrive<T>({ method, key }: StoreRequest, carryOut: () => T): T {

@@ -1,10 +1,4 @@
-import {
-  AssertionError,
-  below,
-  chance,
-  DEFAULT_TARGET,
-  ProglogError,
-} from "../../src/base/index.ts";
+import { below, chance, DEFAULT_TARGET, ProglogError } from "../../src/base/index.ts";
 import type { ProducerIdentity, Random, TopicPartition } from "../../src/base/index.ts";
 import type { Log } from "../../src/log/index.ts";
 import type { Replica } from "../../src/replica/index.ts";
@@ -19,6 +13,8 @@ const TARGETS: readonly TopicPartition[] = [
   { topic: "stock", partition: 1 },
 ];
 const CHANGES_PER_MINUTE = 90;
+/** Errors of a rewrite: the log has changed meanwhile, or the disk is full or fails. */
+const REWRITE_CODES: readonly unknown[] = ["UNAVAILABLE", "ENOSPC", "EIO", "STORAGE_FAILED"];
 
 /** Clients that append, delete and erase. They check nothing: the history has what was committed. */
 export class Load {
@@ -102,10 +98,12 @@ export class Load {
   }
 }
 
-/** Rewrites segments sooner than the log would. As there, a segment may be deleted meanwhile. */
+/** Rewrites segments sooner than the log would. */
 export function reclaim(log: Log): Promise<void> {
   return log.reclaim().catch((error: unknown) => {
-    if (error instanceof AssertionError) throw error;
+    if (REWRITE_CODES.includes((error as { readonly code?: unknown }).code)) return;
+    // Not a `ProglogError`, which `ask` would allow.
+    throw error instanceof ProglogError ? new Error(`${error.code}: ${error.message}`) : error;
   });
 }
 

@@ -24,7 +24,7 @@ const LOOK_MS = 500;
 const LINES_SHOWN = 80;
 
 export async function runArchive(options: RunOptions): Promise<RunResult> {
-  const run = new ArchiveRun(options);
+  const run = new ArchiveRun(new Stage(worldOf(options)), options.replicas);
   const { stage, cluster, play, load } = run;
   const { world, violations } = stage;
   const restore = collectRejections((error) => violations.push(violationOf(error)));
@@ -50,34 +50,33 @@ export async function runArchive(options: RunOptions): Promise<RunResult> {
   };
 }
 
-class ArchiveRun {
+export class ArchiveRun {
   readonly stage: Stage;
   readonly cluster: ReplicaCluster;
   readonly play: Play;
   readonly load: Load;
-  readonly #archivers: Archiver[] = [];
-  readonly #rival: Rival;
-  readonly #operator: Operator;
+  readonly archivers: Archiver[] = [];
+  readonly rival: Rival;
+  readonly operator: Operator;
   readonly #random: Random;
 
-  constructor(options: RunOptions) {
-    const world = worldOf(options);
-    const stage = (this.stage = new Stage(world));
+  constructor(stage: Stage, replicas: number) {
+    const { world } = (this.stage = stage);
     const { swarm } = stage.mixture;
     this.#random = world.random("run");
-    this.cluster = new ReplicaCluster(world, options.replicas, swarm, (machine) => {
+    this.cluster = new ReplicaCluster(world, replicas, swarm, (machine) => {
       const archiver = new Archiver(stage, machine);
-      this.#archivers.push(archiver);
+      this.archivers.push(archiver);
       return archiver;
     });
     stage.violations = this.cluster.violations;
     this.cluster.logStart.ordered(Infinity);
     // Packs give way to the event loop between their steps, so it runs after every event.
     this.play = new Play(this.cluster, true);
-    this.#rival = new Rival(stage);
-    this.#operator = new Operator(stage);
+    this.rival = new Rival(stage);
+    this.operator = new Operator(stage);
     this.load = new Load(world, swarm.load, () =>
-      [this.cluster.leader() ?? [], this.#rival.machine].flat(),
+      [this.cluster.leader() ?? [], this.rival.machine].flat(),
     );
   }
 
@@ -87,18 +86,18 @@ class ArchiveRun {
     const random = this.#random;
     const nemesis = new Nemesis(cluster);
     const anyArchiver = (): Archiver =>
-      this.#archivers[below(random, this.#archivers.length)] as Archiver;
+      this.archivers[below(random, this.archivers.length)] as Archiver;
     const stops = [
-      world.every(random, RESTORES_PER_MINUTE, () => void this.#operator.restoreAny(archive)),
+      world.every(random, RESTORES_PER_MINUTE, () => void this.operator.restoreAny(archive)),
       world.every(random, mixture.backups, () => this.#backUp(anyArchiver())),
       world.every(random, mixture.outages, () => {
         archive.bucket.downUntilMs = world.nowMs + below(random, OUTAGE_MS_MAX);
         world.note("store down", archive.bucket.downUntilMs);
       }),
-      world.every(random, RIVAL_KILLS_PER_MINUTE, () => this.#rival.restart()),
+      world.every(random, RIVAL_KILLS_PER_MINUTE, () => this.rival.restart()),
       world.every(random, 20, () => ask(anyArchiver().machine, (_, log) => reclaim(log))),
     ];
-    if (mixture.rival !== "none") world.after(below(random, ms), () => this.#rival.machine.start());
+    if (mixture.rival !== "none") world.after(below(random, ms), () => this.rival.machine.start());
     await this.play.run(ms);
     for (const stop of stops) stop();
     this.load.stop();
@@ -108,7 +107,7 @@ class ArchiveRun {
 
   #backUp(archiver: Archiver): void {
     const { stage } = this;
-    const operator = this.#operator;
+    const operator = this.operator;
     const check = async (index: number | undefined): Promise<void> => {
       if (index === undefined) return;
       stage.count("backups");
@@ -142,7 +141,7 @@ class ArchiveRun {
     });
     archive.bucket.downUntilMs = 0;
     archive.bucket.faults = backups.bucket.faults = NO_STORE_FAULTS;
-    const all = [...this.#archivers, this.#rival];
+    const all = [...this.archivers, this.rival];
     for (const { machine, writer } of all) ask(machine, async () => writer?.flush());
     await this.#until("I11", () => {
       if (all.some(({ hasCaughtUp }) => hasCaughtUp)) return undefined;
@@ -156,10 +155,10 @@ class ArchiveRun {
       return archive.bucket.inFlight > 0 ? "requests continue" : view && archive.leftover(view);
     });
     if (play.violations.length > 0) return;
-    const refusal = await play.answer(this.#operator.restore(archive, { kind: "end" }));
+    const refusal = await play.answer(this.operator.restore(archive, { kind: "end" }));
     if (refusal !== undefined) stage.report("A4", `after the faults: ${refusal.message}`);
     for (const auditor of [archive, backups])
-      await play.answer(this.#operator.restoreEmptiest(auditor));
+      await play.answer(this.operator.restoreEmptiest(auditor));
   }
 
   /** Runs until `missing` returns nothing. Its last text is the message of the violation. */

@@ -82,9 +82,9 @@ export class Stage {
   violations: Violation[] = [];
   readonly counts: Record<string, number> = {};
 
-  constructor(world: World) {
+  constructor(world: World, mixture: Mixture = drawMixture(world.random("mixture"))) {
     this.world = world;
-    this.mixture = drawMixture(world.random("mixture"));
+    this.mixture = mixture;
     const auditor = (name: string): Auditor =>
       new Auditor(
         new Bucket(world, name, this.mixture.storeFaults),

@@ -39,6 +39,7 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
   let runs = 0;
   const byScripts = async (): Promise<Found | undefined> => {
     for (const name of Object.keys(SCENARIOS)) {
+      if (name.startsWith("archive-") !== (stage.subject === "archive")) continue;
       runs += 1;
       const [violation] = await simulator.scenario(name);
       if (violation === undefined) continue;
@@ -47,8 +48,7 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
     }
     return undefined;
   };
-  // No script has an archive.
-  let arePlayed = stage.subject === "archive";
+  let arePlayed = false;
   for (let seed = 1; spent() < cpuSecondsMax; seed++) {
     if (!arePlayed && spent() > SCRIPTS_AFTER_SECONDS) {
       arePlayed = true;

@@ -7,6 +7,7 @@
  */
 import type { Violation } from "../checkers/index.ts";
 
+import type * as archiveScripts from "../archive/scripts.ts";
 import type * as consumerScripts from "../consumers/scripts.ts";
 import type * as serverScripts from "./cluster/servers.ts";
 import { damagedVoter, forgottenVote } from "./core/damaged-voter.ts";
@@ -133,6 +134,14 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "ex-leader-is-asked": () => onServers((scripts) => scripts.exLeaderIsAsked()),
   "extension-by-former-leader": async () => (await ofConsumers()).extensionByFormerLeader(),
   "late-expiry": async () => (await ofConsumers()).lateExpiry(),
+  "archive-late-tail": async () => (await ofArchive()).lateTail(),
+  "archive-late-pack": async () => (await ofArchive()).latePack(),
+  "archive-late-read": async () => (await ofArchive()).lateRead(),
+  "archive-unanswered-listing": async () => (await ofArchive()).unansweredListing(),
+  "archive-late-sweep": async () => (await ofArchive()).lateSweep(),
+  "archive-upload-inside-claim": async () => (await ofArchive()).uploadInsideClaim(),
+  "archive-emptied-before-packed": async () => (await ofArchive()).emptiedBeforePacked(),
+  "archive-restart-in-outage": async () => (await ofArchive()).restartInOutage(),
   "poison-in-run": async () => (await ofConsumers()).poisonInRun(),
 };
 
@@ -145,6 +154,10 @@ async function onServers(
 
 function ofConsumers(): Promise<typeof consumerScripts> {
   return import("../consumers/scripts.ts");
+}
+
+function ofArchive(): Promise<typeof archiveScripts> {
+  return import("../archive/scripts.ts");
 }
 
 /** Plays a scenario and returns its violations. */

@@ -1,0 +1,204 @@
+/** Scripts for `sim/scenarios`: one server with its archive, and a successor that takes it over. */
+import type { StoreRequest } from "../../src/archive/testing/memory-store.ts";
+import { DEFAULT_TARGET, type TopicPartition } from "../../src/base/index.ts";
+import type { Log } from "../../src/log/index.ts";
+import type { Replica } from "../../src/replica/index.ts";
+import type { Violation } from "../checkers/index.ts";
+import { collectRejections } from "../harness/index.ts";
+import { violationOf } from "../outcome.ts";
+import { QUIET, World } from "../world/index.ts";
+import type { Archiver } from "./archiver.ts";
+import { NO_STORE_FAULTS } from "./bucket.ts";
+import { ArchiveRun } from "./run.ts";
+import { type Mixture, Stage } from "./stage.ts";
+
+const INTERVAL_MS = 200;
+const ORDERS: TopicPartition = { topic: "orders", partition: 0 };
+
+/** No segment ends, so that the tail stays until the script asks for a pack. */
+const CALM: Mixture = {
+  swarm: { ...QUIET, tiny: false, tickMs: 50, topics: false },
+  storeFaults: NO_STORE_FAULTS,
+  outages: 0,
+  backups: 0,
+  holds: true,
+  rival: "successor",
+  intervalMs: INTERVAL_MS,
+  retentionMs: 0,
+  limits: { packIntervalMs: INTERVAL_MS, maintenanceIntervalMs: 1_000, sweepIntervalMs: 1_000 },
+};
+const SHORT_TAIL: Mixture = { ...CALM, limits: { ...CALM.limits, tailObjectsMax: 2 } };
+const SMALL_SEGMENTS: Mixture = { ...CALM, swarm: { ...CALM.swarm, tiny: true } };
+
+class Script extends ArchiveRun {
+  readonly owner: Archiver = this.archivers[0] as Archiver;
+
+  /** Waits until a server leads. */
+  async leading({ machine }: Archiver): Promise<{ readonly replica: Replica; readonly log: Log }> {
+    await this.play.until(`${machine.name} leads`, () => machine.replica?.isLeading === true);
+    const { replica, log } = machine;
+    if (replica === undefined || log === undefined) throw new Error(`${machine.name} is down`);
+    return { replica, log };
+  }
+
+  async append(server: Archiver, count: number, to = DEFAULT_TARGET): Promise<void> {
+    const { replica } = await this.leading(server);
+    for (let i = 0; i < count; i++) await this.play.answer(this.load.append(replica, to));
+  }
+
+  /** Appends a record, and waits until the checker knows that it is archived. */
+  async archive(server: Archiver): Promise<void> {
+    const { log } = await this.leading(server);
+    await this.append(server, 1);
+    await this.play.until(
+      `${server.machine.name} has archived its log`,
+      () => server.hasCaughtUp && this.stage.archive.counted === this.stage.history.lastOf(log),
+    );
+  }
+}
+
+/** Plays a script on an archive that has a pack and a tail. It ends like a storm. */
+async function playScript(
+  mixture: Mixture,
+  steps: (script: Script) => Promise<void>,
+): Promise<readonly Violation[]> {
+  const script = new Script(new Stage(new World(1), mixture), 1);
+  const { violations } = script.stage;
+  script.load.stop();
+  const restore = collectRejections((error) => violations.push(violationOf(error)));
+  try {
+    for (let i = 0; i < 2; i++) await script.archive(script.owner);
+    await steps(script);
+    await script.settle();
+  } catch (error) {
+    violations.push(violationOf(error));
+  } finally {
+    restore();
+  }
+  return violations;
+}
+
+/** A request of the owner arrives after a successor has archived other entries at its indexes. */
+function lateRequest(
+  mixture: Mixture,
+  method: StoreRequest["method"],
+  prefix: string,
+): Promise<readonly Violation[]> {
+  return playScript(mixture, async (script) => {
+    const { play, owner, rival, operator, stage } = script;
+    const held = stage.archive.bucket.hold(owner.machine.process, method, prefix);
+    await script.append(owner, 10);
+    await play.until(`the owner sends ${method} ${prefix}`, () => !held.isEmpty);
+    // Any other upload would tell the owner that it is deposed.
+    await play.run(2 * INTERVAL_MS);
+    rival.machine.start();
+    await script.archive(rival);
+    held.release();
+    await play.run(INTERVAL_MS);
+    await stage.archive.look();
+    await play.answer(operator.restore(stage.archive, { kind: "end" }));
+  });
+}
+
+/** The object is beyond the stored end of its epoch: neither its writer nor a reader may count it. */
+export function lateTail(): Promise<readonly Violation[]> {
+  return lateRequest(CALM, "put", "tail/");
+}
+
+/** The former owner must not list its pack. */
+export function latePack(): Promise<readonly Violation[]> {
+  return lateRequest(SHORT_TAIL, "put", "packs/");
+}
+
+/** The listing shows objects that the former owner does not know, and must not delete. */
+export function lateSweep(): Promise<readonly Violation[]> {
+  return lateRequest(CALM, "list", "tail/");
+}
+
+/** The owner reads a pack to erase a record. Its successor has done that, so the pack is not lost. */
+export function lateRead(): Promise<readonly Violation[]> {
+  // A sweep would tell the owner that it is deposed.
+  return playScript({ ...CALM, limits: { ...CALM.limits, sweepIntervalMs: 60_000 } }, async (script) => {
+    const { play, owner, rival, stage } = script;
+    const { bucket } = stage.archive;
+    const { replica } = await script.leading(owner);
+    const held = bucket.hold(owner.machine.process, "get", "packs/");
+    await play.answer(replica.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
+    await play.until("the owner reads a pack", () => !held.isEmpty);
+    const former = bucket.direct.keys("packs/");
+    rival.machine.start();
+    await play.until("a pack is replaced", () =>
+      former.some((key) => !bucket.direct.objects.has(key)),
+    );
+    held.release();
+  });
+}
+
+/** `head` lists a new pack, but its writer gets no answers for the time of several sweeps. */
+export function unansweredListing(): Promise<readonly Violation[]> {
+  return playScript(SHORT_TAIL, async (script) => {
+    const { play, owner, stage } = script;
+    const { bucket } = stage.archive;
+    for (let i = 0; i < 8; i++) {
+      const held = bucket.hold(owner.machine.process, "swap", "head");
+      if (i === 0) await script.archive(owner);
+      await play.until("the owner writes `head`", () => !held.isEmpty);
+      bucket.faults = { ...NO_STORE_FAULTS, unanswered: 1 };
+      held.release();
+      bucket.faults = NO_STORE_FAULTS;
+    }
+  });
+}
+
+/**
+ * A successor starts while the store is down. Between its listing and its write of `head`, the owner
+ * archives one more record.
+ */
+export function uploadInsideClaim(): Promise<readonly Violation[]> {
+  return playScript(CALM, async (script) => {
+    const { play, owner, rival, stage } = script;
+    const { bucket } = stage.archive;
+    const held = bucket.hold(rival.machine.process, "swap", "head");
+    bucket.downUntilMs = stage.world.nowMs + INTERVAL_MS;
+    rival.machine.start();
+    await play.until("the successor writes `head`", () => !held.isEmpty);
+    await script.archive(owner);
+    held.release();
+    await script.archive(rival);
+  });
+}
+
+/**
+ * While the store is down, a server without room for a hold rewrites segments without their removed
+ * records. Its packs have every entry, but a restore to before the removal would lack those records.
+ */
+export function emptiedBeforePacked(): Promise<readonly Violation[]> {
+  return playScript({ ...SMALL_SEGMENTS, holds: false }, async (script) => {
+    const { play, owner, operator, stage } = script;
+    const { replica, log } = await script.leading(owner);
+    stage.archive.bucket.downUntilMs = Infinity;
+    await script.append(owner, 30, ORDERS);
+    const index = log.lastIndex;
+    await play.answer(replica.removeBefore(ORDERS, replica.recordsAt(ORDERS)?.highWatermark ?? 0));
+    await play.answer(log.reclaim());
+    play.expect("T7", log.reclaimStatus.reclaimedBytes > 0, "no segment was rewritten");
+    stage.archive.bucket.downUntilMs = 0;
+    await script.archive(owner);
+    await play.answer(operator.restore(stage.archive, { kind: "index", index }));
+  });
+}
+
+/** A server starts and deletes records while it cannot read `head`. They must still reach a pack. */
+export function restartInOutage(): Promise<readonly Violation[]> {
+  return playScript(SMALL_SEGMENTS, async (script) => {
+    const { play, owner, cluster, stage } = script;
+    stage.archive.bucket.downUntilMs = Infinity;
+    await script.append(owner, 30);
+    cluster.crash(owner.machine, "kill");
+    cluster.restart(owner.machine);
+    const { replica } = await script.leading(owner);
+    await script.append(owner, 1);
+    await play.answer(replica.removeBefore(DEFAULT_TARGET, replica.highWatermark));
+    await play.run(2_000);
+  });
+}
