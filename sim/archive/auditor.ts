@@ -18,6 +18,15 @@ import type { Bucket } from "./bucket.ts";
 import { ancestorAt, type History, lineageOf, textOf, topicsAfter } from "./history.ts";
 import type { ModelPartition, Node } from "./history.ts";
 
+interface Restored {
+  readonly log: Log;
+  readonly producers: ProducerTable;
+  readonly view: ArchiveView;
+  readonly index: number;
+}
+
+type Difference = readonly [rule: string, what: string];
+
 export class Auditor {
   readonly bucket: Bucket;
   /** The last entry that a writer has counted as archived. */
@@ -98,33 +107,39 @@ export class Auditor {
 
   /** `erasedBefore`: `erasedValues` when the restore began. */
   async checkRestored(
-    restored: { log: Log; producers: ProducerTable; view: ArchiveView; index: number },
+    restored: Restored,
     erasedBefore: ReadonlySet<string>,
   ): Promise<void> {
-    const { log, producers, view, index } = restored;
-    const wrong = (rule: string, what: string): void =>
-      this.#report(rule, `a restore to index ${index} ${what}`);
+    const found = await this.#difference(restored, erasedBefore);
+    if (found !== undefined)
+      this.#report(found[0], `a restore to index ${restored.index} ${found[1]}`);
+  }
+
+  async #difference(
+    { log, producers, view, index }: Restored,
+    erasedBefore: ReadonlySet<string>,
+  ): Promise<Difference | undefined> {
     const end = this.endOf(view);
     const node = ancestorAt(end, index);
     if (node === undefined || node !== this.#history.lastOf(log))
-      return wrong("A1", "ends with another entry");
+      return ["A1", "ends with another entry"];
     const nodes = lineageOf(node);
     const erased = new Set([...erasedBefore, ...this.#erasedIn(view, end)]);
     const topics = topicsAfter(nodes);
     const names = [...log.topics.all].map(({ id, name }) => `${id} ${name}`).sort();
     const expected = [...topics].flatMap(([id, { name }]) => (id === 0 ? [] : `${id} ${name}`));
     if (names.join() !== expected.sort().join())
-      return wrong("A1", `has the topics "${names.join()}" instead of "${expected.join()}"`);
+      return ["A1", `has the topics "${names.join()}" instead of "${expected.join()}"`];
     for (const [topicId, { name, partitions }] of topics) {
       for (const [partition, model] of partitions.entries()) {
         const [rule, what] =
           (await this.#compare(log, { topicId, partition }, model, erased)) ?? [];
-        if (rule !== undefined) return wrong(rule, `${what ?? ""} in ${name}/${partition}`);
+        if (rule !== undefined) return [rule, `${what ?? ""} in ${name}/${partition}`];
       }
     }
     const table = new ProducerTable();
     for (const { entry } of nodes) table.apply(entry);
-    if (!equalBytes(table.encode(), producers.encode())) wrong("A1", "has other producers");
+    return equalBytes(table.encode(), producers.encode()) ? undefined : ["A1", "has other producers"];
   }
 
   async #compare(
@@ -132,7 +147,7 @@ export class Auditor {
     id: { readonly topicId: number; readonly partition: number },
     { lowestOffset, values }: ModelPartition,
     erased: ReadonlySet<string>,
-  ): Promise<readonly [rule: string, what: string] | undefined> {
+  ): Promise<Difference | undefined> {
     const found = log.committedTopics.table.partition(id);
     const range = found ?? log;
     if (range.lowestOffset !== lowestOffset || range.nextOffset !== values.length) {

@@ -118,20 +118,24 @@ export function lateSweep(): Promise<readonly Violation[]> {
 /** The owner reads a pack to erase a record. Its successor has done that, so the pack is not lost. */
 export function lateRead(): Promise<readonly Violation[]> {
   // A sweep would tell the owner that it is deposed.
-  return playScript({ ...CALM, limits: { ...CALM.limits, sweepIntervalMs: 60_000 } }, async (script) => {
-    const { play, owner, rival, stage } = script;
-    const { bucket } = stage.archive;
-    const { replica } = await script.leading(owner);
-    const held = bucket.hold(owner.machine.process, "get", "packs/");
-    await play.answer(replica.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
-    await play.until("the owner reads a pack", () => !held.isEmpty);
-    const former = bucket.direct.keys("packs/");
-    rival.machine.start();
-    await play.until("a pack is replaced", () =>
-      former.some((key) => !bucket.direct.objects.has(key)),
-    );
-    held.release();
-  });
+  return playScript(
+    { ...CALM, limits: { ...CALM.limits, sweepIntervalMs: 60_000 } },
+    async (script) => {
+      const { play, owner, rival, stage } = script;
+      const { bucket } = stage.archive;
+      const { replica } = await script.leading(owner);
+      const held = bucket.hold(owner.machine.process, "get", "packs/");
+      await play.answer(replica.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
+      await play.until("the owner reads a pack", () => !held.isEmpty);
+      const former = bucket.direct.keys("packs/");
+      rival.machine.start();
+      await play.until("a pack is replaced", () =>
+        former.some((key) => !bucket.direct.objects.has(key)),
+      );
+      held.release();
+      await play.run(INTERVAL_MS);
+    },
+  );
 }
 
 /** `head` lists a new pack, but its writer gets no answers for the time of several sweeps. */
