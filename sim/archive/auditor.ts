@@ -106,10 +106,7 @@ export class Auditor {
   }
 
   /** `erasedBefore`: `erasedValues` when the restore began. */
-  async checkRestored(
-    restored: Restored,
-    erasedBefore: ReadonlySet<string>,
-  ): Promise<void> {
+  async checkRestored(restored: Restored, erasedBefore: ReadonlySet<string>): Promise<void> {
     const found = await this.#difference(restored, erasedBefore);
     if (found !== undefined)
       this.#report(found[0], `a restore to index ${restored.index} ${found[1]}`);
@@ -139,7 +136,9 @@ export class Auditor {
     }
     const table = new ProducerTable();
     for (const { entry } of nodes) table.apply(entry);
-    return equalBytes(table.encode(), producers.encode()) ? undefined : ["A1", "has other producers"];
+    return equalBytes(table.encode(), producers.encode())
+      ? undefined
+      : ["A1", "has other producers"];
   }
 
   async #compare(

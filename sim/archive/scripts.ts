@@ -100,14 +100,19 @@ function lateRequest(
   });
 }
 
+/** A sweep would tell the owner that it is deposed. */
+function withRareSweeps(mixture: Mixture): Mixture {
+  return { ...mixture, limits: { ...mixture.limits, sweepIntervalMs: 10_000 } };
+}
+
 /** The object is beyond the stored end of its epoch: neither its writer nor a reader may count it. */
 export function lateTail(): Promise<readonly Violation[]> {
-  return lateRequest(CALM, "put", "tail/");
+  return lateRequest(withRareSweeps(CALM), "put", "tail/");
 }
 
 /** The former owner must not list its pack. */
 export function latePack(): Promise<readonly Violation[]> {
-  return lateRequest(SHORT_TAIL, "put", "packs/");
+  return lateRequest(withRareSweeps(SHORT_TAIL), "put", "packs/");
 }
 
 /** The listing shows objects that the former owner does not know, and must not delete. */
@@ -117,25 +122,21 @@ export function lateSweep(): Promise<readonly Violation[]> {
 
 /** The owner reads a pack to erase a record. Its successor has done that, so the pack is not lost. */
 export function lateRead(): Promise<readonly Violation[]> {
-  // A sweep would tell the owner that it is deposed.
-  return playScript(
-    { ...CALM, limits: { ...CALM.limits, sweepIntervalMs: 60_000 } },
-    async (script) => {
-      const { play, owner, rival, stage } = script;
-      const { bucket } = stage.archive;
-      const { replica } = await script.leading(owner);
-      const held = bucket.hold(owner.machine.process, "get", "packs/");
-      await play.answer(replica.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
-      await play.until("the owner reads a pack", () => !held.isEmpty);
-      const former = bucket.direct.keys("packs/");
-      rival.machine.start();
-      await play.until("a pack is replaced", () =>
-        former.some((key) => !bucket.direct.objects.has(key)),
-      );
-      held.release();
-      await play.run(INTERVAL_MS);
-    },
-  );
+  return playScript(withRareSweeps(CALM), async (script) => {
+    const { play, owner, rival, stage } = script;
+    const { bucket } = stage.archive;
+    const { replica } = await script.leading(owner);
+    const held = bucket.hold(owner.machine.process, "get", "packs/");
+    await play.answer(replica.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
+    await play.until("the owner reads a pack", () => !held.isEmpty);
+    const former = bucket.direct.keys("packs/");
+    rival.machine.start();
+    await play.until("a pack is replaced", () =>
+      former.some((key) => !bucket.direct.objects.has(key)),
+    );
+    held.release();
+    await play.run(INTERVAL_MS);
+  });
 }
 
 /** `head` lists a new pack, but its writer gets no answers for the time of several sweeps. */
