@@ -91,8 +91,8 @@ export const TOPIC_BUGS: readonly Mistake[] = [
   {
     name: "erasure-forgotten-by-a-marker",
     file: "src/log/topics/topic-table.ts",
-    find: "    const hasErasures = (flags & FLAGS.erasures) !== 0;",
-    replace: "    const hasErasures = (flags & FLAGS.erasures) > 2;",
+    find: "    hasErasures: (flags & FLAGS.erasures) !== 0,",
+    replace: "    hasErasures: (flags & FLAGS.erasures) > 2,",
     why: "after a start, readers get erased records again",
   },
 ];

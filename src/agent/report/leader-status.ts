@@ -1,5 +1,5 @@
 import type { ClusterStatus } from "../../api/index.ts";
-import { ProglogError } from "../../base/index.ts";
+import { isError, ProglogError } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
@@ -53,7 +53,7 @@ export class LeaderStatus {
         this.#last = isOfLeader ? { status, atMs: this.#clock.monotonic() } : undefined;
       };
       this.#ask().then(end, (error: unknown) => {
-        if (!(error instanceof ProglogError)) reject(error);
+        if (isError(error) && !(error instanceof ProglogError)) reject(error);
         end(undefined);
       });
     });

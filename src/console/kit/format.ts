@@ -31,7 +31,8 @@ function inLargestUnit(value: number, units: Readonly<Record<string, number>>): 
 }
 
 /** `1.25 MiB` */
-export function formatBytes(bytes: number): string {
+export function formatBytes(bytes: number | null): string {
+  if (bytes === null) return "–";
   return inLargestUnit(Math.round(bytes), BYTE_UNITS);
 }
 

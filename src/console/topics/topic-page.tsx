@@ -53,7 +53,7 @@ async function load(
   if (described !== undefined) return { page, totals, topic: described };
   // The API does not describe `default`, which has one partition.
   const { id, settings, sizeBytes, records, appendedRecords: next } = totals;
-  const partitions = [{ lowest: next - records, next, sizeBytes }];
+  const partitions = [{ lowest: next - records, next, sizeBytes: sizeBytes ?? 0 }];
   return { page, totals, topic: { name, id, settings, partitions } };
 }
 

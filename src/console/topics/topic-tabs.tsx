@@ -97,7 +97,12 @@ export function Partitions({ topic }: { readonly topic: TopicInfo }): VNode {
     },
     { title: "Next offset", isNumber: true, cell: ({ next }) => formatCount(next) },
     { title: "Records", isNumber: true, cell: ({ lowest, next }) => formatCount(next - lowest) },
-    { title: "Size", isNumber: true, cell: ({ sizeBytes }) => formatBytes(sizeBytes) },
+    {
+      title: "Size",
+      isNumber: true,
+      // The server does not count the size of `default`.
+      cell: ({ sizeBytes }) => formatBytes(topic.name === DEFAULT_TOPIC ? null : sizeBytes),
+    },
     {
       title: "Relative size",
       width: "xl",
