@@ -29,7 +29,9 @@ const RULES: readonly Rule[] = [
       : `a reminder is left in line ${line + 1}: resolve it, or move it to an issue`;
   },
   ({ imports }) => {
-    const bare = imports.find((name) => name.startsWith(".") && !/\.(tsx?|mjs|json|css)$/.test(name));
+    const bare = imports.find(
+      (name) => name.startsWith(".") && !/\.(tsx?|mjs|json|css)$/.test(name),
+    );
     return bare === undefined ? undefined : `"${bare}" is imported without its suffix .ts`;
   },
   ({ path, text }) =>
