@@ -86,7 +86,8 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/cluster.system",
       "/disk-full-cluster.",
     ],
-    silentMsMax: 600_000,
+    // Building the image can take ten minutes beside other tests.
+    silentMsMax: 1_200_000,
     needsBuild: true,
   },
 };
