@@ -85,6 +85,7 @@ export {
   splitBatches,
   stampBatch,
 } from "./records/batch.ts";
+export { gapBatch, gapInPlaceOf, isGapBatch } from "./records/gap-batch.ts";
 export * from "./records/search.ts";
 export { encodeTexts } from "./records/texts.ts";
 export { ALL_PARTITIONS, partitionOfKey } from "./partitioner.ts";

@@ -214,9 +214,9 @@ export function emptyBatch(batch: Uint8Array, formerBytes: number = batch.length
   return emptied;
 }
 
-/** Whether the records of a batch are removed. Every other batch has at least one record. */
+/** Whether the records of a batch are removed. A gap batch has none either, but is not removed. */
 export function isEmptiedBatch(batch: Uint8Array): boolean {
-  return batch.length === BATCH_OVERHEAD_BYTES;
+  return batch.length === BATCH_OVERHEAD_BYTES && !hasErasedRecords(batch);
 }
 
 /** The size of a batch before its records were removed. */

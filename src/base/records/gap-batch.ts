@@ -1,0 +1,54 @@
+/**
+ * A gap batch covers offsets that have no record for the reader: those of an aborted batch or of a
+ * transaction's marker. With it, the batches of a partition stay consecutive.
+ *
+ * It is a header with a valid checksum, without records, times or a producer stamp. It has the
+ * attribute `erased`, so that clients do not compare its checksum with that of an earlier read.
+ */
+import { assert } from "../assert.ts";
+import { setInt64 } from "./batch-write.ts";
+import {
+  BATCH_ATTRIBUTES,
+  BATCH_CRC_START,
+  BATCH_MAGIC,
+  BATCH_OVERHEAD_BYTES,
+  BATCH_PREFIX_BYTES,
+  hasErasedRecords,
+  readBatchHeader,
+  stampBatch,
+} from "./batch.ts";
+import { crc32c } from "./crc32c.ts";
+
+/** The header has 31 bits for the last offset delta. */
+const GAP_OFFSETS_MAX = 2 ** 31;
+/** Kafka's value for a time or a part of a producer stamp that does not exist. */
+const NONE = -1;
+
+/** A gap batch for the offsets from `from` to before `to`. `leaderEpoch` is the term of its entry. */
+export function gapBatch(from: number, to: number, leaderEpoch: number = NONE): Uint8Array {
+  assert(to > from && to - from <= GAP_OFFSETS_MAX, "the offsets of a gap fit into a header");
+  const bytes = new Uint8Array(BATCH_OVERHEAD_BYTES);
+  const view = new DataView(bytes.buffer);
+  view.setInt32(8, BATCH_OVERHEAD_BYTES - BATCH_PREFIX_BYTES);
+  view.setInt8(16, BATCH_MAGIC);
+  view.setInt16(21, BATCH_ATTRIBUTES.erased);
+  view.setInt32(23, to - from - 1);
+  setInt64(view, 27, NONE);
+  setInt64(view, 35, NONE);
+  setInt64(view, 43, NONE);
+  view.setInt16(51, NONE);
+  view.setInt32(53, NONE);
+  view.setUint32(17, crc32c(bytes, BATCH_CRC_START));
+  stampBatch(bytes, from, leaderEpoch);
+  return bytes;
+}
+
+/** The gap batch that takes the place of `batch`, with its offsets and its leader epoch. */
+export function gapInPlaceOf(batch: Uint8Array): Uint8Array {
+  const { baseOffset, lastOffsetDelta, leaderEpoch } = readBatchHeader(batch);
+  return gapBatch(baseOffset, baseOffset + lastOffsetDelta + 1, leaderEpoch);
+}
+
+export function isGapBatch(batch: Uint8Array): boolean {
+  return batch.length === BATCH_OVERHEAD_BYTES && hasErasedRecords(batch);
+}
