@@ -70,5 +70,6 @@ export { type TopicSink, TopicStream, type TopicStreamOptions } from "./tails/to
 export { type Access, findPartition, isBehind, partitionIn, tailsOf, targetOf } from "./targets.ts";
 export { NO_TOPIC_ID, TopicIds } from "./topic-ids.ts";
 export { type ListedTopic, offsetsSince, type PartitionReader, type Topics } from "./topics.ts";
+export type { TransactionCall, Transactions } from "./transactions.ts";
 export { createByAppend, findPartitions, inPartition, partitionerOf } from "./whole-topic.ts";
 export { isPoll, WorkCalls } from "./work-calls.ts";

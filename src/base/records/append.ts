@@ -2,6 +2,7 @@ import type { ProglogError } from "../errors.ts";
 import type { Span } from "../observer.ts";
 import type { TopicPartition } from "../topic.ts";
 import type { RecordHeader } from "./batch.ts";
+import type { TransactionalAppend } from "./transaction-requests.ts";
 
 /** Identifies an append of an idempotent producer, so that a repetition is recognised. */
 export interface ProducerStamp {
@@ -67,6 +68,12 @@ export interface AppendOptions {
    * with `NOT_LEADER`.
    */
   readonly adoptsProducer?: boolean | undefined;
+  /**
+   * Only with this may a batch be transactional, or have the id of a transactional producer. Such an
+   * append is never forwarded. Without `adoptsProducer`, the first batch that the log knows of the
+   * producer in a partition must have the sequence 0.
+   */
+  readonly transaction?: TransactionalAppend | undefined;
   /** Appends only at this offset; fails with `OFFSET_MISMATCH` otherwise. */
   readonly expectedOffset?: number | undefined;
   /** The stream that contains this append. */

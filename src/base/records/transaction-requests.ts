@@ -1,0 +1,146 @@
+/** What transactional producers and operators ask of the leader, and what it answers. */
+import type { ProglogError } from "../errors.ts";
+import type { TopicPartition } from "../topic.ts";
+import type { AppendStream, ProducerIdentity } from "./append.ts";
+
+/**
+ * Why the leader refused a request or a batch of a transaction: `details.reason` of the error, which
+ * also has `notAppended`. The numbers are Kafka's error codes.
+ */
+export type TransactionRefusal =
+  /** A server of the cluster has a version without transactions (53). */
+  | "older-servers"
+  /** The transactional id belongs to another subject (53). */
+  | "other-owner"
+  /** The transactional id is empty or too long (42). */
+  | "invalid-id"
+  /** The timeout is below 1 ms or above the limit (50). */
+  | "invalid-timeout"
+  /** The transactional id is unknown, or has another producer id (49). */
+  | "unknown-producer"
+  /** Another epoch is the current one (90 or 47). */
+  | "fenced"
+  /** The request needs an open transaction, or an added partition, or contradicts the last result (48). */
+  | "invalid-state"
+  /** `default` or an internal topic (17). */
+  | "invalid-topic"
+  /** One transaction has too many partitions (42), or too many bytes of offsets (28). */
+  | "too-many-partitions"
+  | "too-many-offsets"
+  /** The subject has used up its share of ids or of open transactions; retry later (51, Produce 7). */
+  | "no-room"
+  /** The pending offsets are not those that the commit was prepared with; prepare it again (51). */
+  | "offsets-changed"
+  /** The producer has since used a newer connection. Close this one without an answer. */
+  | "old-connection";
+
+/** Undefined for other errors, such as `NOT_LEADER`, `UNKNOWN_LOG` and `SEQUENCE_GAP`. */
+export function transactionRefusalOf(error: ProglogError): TransactionRefusal | undefined {
+  return error.details["reason"] as TransactionRefusal | undefined;
+}
+
+/** Makes an append a part of a transaction. Its batch must have the transactional attribute. */
+export interface TransactionalAppend {
+  readonly transactionalId: string;
+  /** Transaction version 2: the batch adds its partition, and opens the transaction if needed. */
+  readonly addsPartition: boolean;
+}
+
+interface TransactionRequest {
+  readonly transactionalId: string;
+  /**
+   * The number of the client's connection; the server numbers them as it accepts them, from 1. A
+   * request on a lower one than its producer has used is refused with `old-connection`. Undefined with
+   * transaction version 2, whose epochs tell transactions apart.
+   */
+  readonly connection?: number | undefined;
+}
+
+export interface InitTransactions extends TransactionRequest {
+  readonly timeoutMs: number;
+  /** The identity that the client has; undefined if it has just started. */
+  readonly producer?: ProducerIdentity | undefined;
+  /** The caller may administer the cluster: for another subject's id, it fences the producer and clears the owner. */
+  readonly isOperator?: boolean | undefined;
+}
+
+export interface AddToTransaction extends TransactionRequest {
+  readonly producer: ProducerIdentity;
+  /** All are added, or none. An empty list only opens the transaction. */
+  readonly partitions: readonly TopicPartition[];
+}
+
+export interface AddTransactionOffsets extends TransactionRequest {
+  readonly producer: ProducerIdentity;
+  /** An entry of the groups' table. It is stored as it is. */
+  readonly entry: Uint8Array;
+  /** Transaction version 2: opens the transaction if needed. */
+  readonly opens: boolean;
+}
+
+export interface EndTransaction extends TransactionRequest {
+  readonly producer: ProducerIdentity;
+  readonly commit: boolean;
+  /** Transaction version 2: the end raises the epoch. */
+  readonly raisesEpoch: boolean;
+  /** Needed to commit a transaction with pending offsets, and only then. */
+  readonly offsets?: CommittedOffsets | undefined;
+}
+
+/**
+ * Records for the topic of the groups, which must exist. They are appended in the entry that commits
+ * the transaction. If the request is rejected with `notAppended`, they are not.
+ */
+export interface CommittedOffsets {
+  /** One value for each pending entry, in their order. The records have no keys. */
+  readonly values: readonly Uint8Array[];
+  /** The offset of the first record; `OFFSET_MISMATCH` if it is not the next one. */
+  readonly expectedOffset: number;
+  /** Keeps the order with the other appends to that topic. */
+  readonly stream?: AppendStream | undefined;
+}
+
+export interface TransactionEnded {
+  /** The identity for the next transaction. */
+  readonly producer: ProducerIdentity;
+  /** The timestamp of the records of `offsets`, in milliseconds since 1970. */
+  readonly timestampMs: number;
+}
+
+/** An operator's abort. It also raises the epoch, like a timeout. */
+export interface AbortTransaction {
+  readonly transactionalId: string;
+  /** `TransactionInfo.open.firstIndex`: aborts only this transaction. Undefined: whichever is open. */
+  readonly firstIndex?: number | undefined;
+}
+
+/** A transactional id, as of the committed entries. */
+export interface TransactionInfo {
+  readonly transactionalId: string;
+  /** The subject; empty if every subject may use the id. */
+  readonly owner: string;
+  readonly producer: ProducerIdentity;
+  readonly timeoutMs: number;
+  /** `empty`: there was no transaction since the producer started. */
+  readonly state: "empty" | "open" | "committed" | "aborted";
+  readonly open: OpenTransactionInfo | undefined;
+}
+
+export interface OpenTransactionInfo {
+  /** The index of the entry that opened it. */
+  readonly firstIndex: number;
+  /** Milliseconds since 1970, by the clock of the leader at that time. */
+  readonly startedAtMs: number;
+  /** Without those of deleted topics. `firstOffset` is undefined until a partition has a batch. */
+  readonly partitions: readonly (TopicPartition & { readonly firstOffset: number | undefined })[];
+  readonly hasOffsets: boolean;
+}
+
+/** A producer whose last batch in a partition is remembered. */
+export interface PartitionProducer extends ProducerIdentity {
+  /** The sequence of its last record, and when that was appended (ms since 1970). */
+  readonly lastSequence: number;
+  readonly lastAppendedAtMs: number;
+  /** The first offset of its open transaction in this partition. */
+  readonly transactionOffset: number | undefined;
+}
