@@ -8,7 +8,6 @@ import type {
   PartitionProducer,
   ProducerIdentity,
   TopicPartition,
-  TransactionEnded,
   TransactionInfo,
 } from "../base/index.ts";
 
@@ -36,14 +35,18 @@ export interface Transactions {
   /** Stores offsets of a group as pending. */
   addOffsets(request: AddTransactionOffsets, call: TransactionCall): Promise<void>;
 
-  /** Commits or aborts in all partitions and groups, by one entry. */
-  end(request: EndTransaction, call: TransactionCall): Promise<TransactionEnded>;
+  /**
+   * Commits or aborts in all partitions and groups, by one entry. A commit appends each pending entry as a
+   * record without a key to the topic of the groups, if that exists. Resolves with the identity for the
+   * next transaction, when the high watermarks include the entry.
+   */
+  end(request: EndTransaction, call: TransactionCall): Promise<ProducerIdentity>;
 
   /** Aborts for an operator. Resolves with false if that transaction is not open. */
   abort(request: AbortTransaction, call: TransactionCall): Promise<boolean>;
 
   /**
-   * The pending entries that a commit by this producer needs as `offsets`, as of all decided requests.
+   * The pending entries that a commit by this producer would append, as of all decided requests.
    * Empty if it has no open transaction, or is fenced.
    */
   pendingOffsets(transactionalId: string, producer: ProducerIdentity): readonly Uint8Array[];

@@ -1,7 +1,7 @@
 /** What transactional producers and operators ask of the leader, and what it answers. */
 import type { ProglogError } from "../errors.ts";
 import type { TopicPartition } from "../topic.ts";
-import type { AppendStream, ProducerIdentity } from "./append.ts";
+import type { ProducerIdentity } from "./append.ts";
 
 /**
  * Why the leader refused a request or a batch of a transaction: `details.reason` of the error, which
@@ -29,8 +29,6 @@ export type TransactionRefusal =
   | "too-many-offsets"
   /** The subject has used up its share of ids or of open transactions; retry later (51, Produce 7). */
   | "no-room"
-  /** The pending offsets are not those that the commit was prepared with; prepare it again (51). */
-  | "offsets-changed"
   /** The producer has since used a newer connection. Close this one without an answer. */
   | "old-connection";
 
@@ -83,28 +81,6 @@ export interface EndTransaction extends TransactionRequest {
   readonly commit: boolean;
   /** Transaction version 2: the end raises the epoch. */
   readonly raisesEpoch: boolean;
-  /** Needed to commit a transaction with pending offsets, and only then. */
-  readonly offsets?: CommittedOffsets | undefined;
-}
-
-/**
- * Records for the topic of the groups, which must exist. They are appended in the entry that commits
- * the transaction. If the request is rejected with `notAppended`, they are not.
- */
-export interface CommittedOffsets {
-  /** One value for each pending entry, in their order. The records have no keys. */
-  readonly values: readonly Uint8Array[];
-  /** The offset of the first record; `OFFSET_MISMATCH` if it is not the next one. */
-  readonly expectedOffset: number;
-  /** Keeps the order with the other appends to that topic. */
-  readonly stream?: AppendStream | undefined;
-}
-
-export interface TransactionEnded {
-  /** The identity for the next transaction. */
-  readonly producer: ProducerIdentity;
-  /** The timestamp of the records of `offsets`, in milliseconds since 1970. */
-  readonly timestampMs: number;
 }
 
 /** An operator's abort. It also raises the epoch, like a timeout. */
