@@ -28,6 +28,10 @@ export class PartitionView implements Reader {
     this.#committed = committed;
   }
 
+  get stableOffset(): number {
+    return this.highWatermark;
+  }
+
   catchUp(): void {
     const { lowest, end, erasures } = this.#committed;
     const hasGrown = end > this.highWatermark;

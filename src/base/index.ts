@@ -70,6 +70,7 @@ export {
   batchEndOffset,
   batchHasGaps,
   type BatchHeader,
+  batchProducerId,
   batchSizeAt,
   claimedInflatedBytes,
   emptyBatch,
@@ -98,6 +99,7 @@ export { largestShare, Shares } from "./shares.ts";
 export { TableUsage } from "./table-usage.ts";
 export * from "./input/text.ts";
 export * from "./topic.ts";
+export * from "./transactions.ts";
 export {
   checkNewTopicSettings,
   checkTopicSettings,

@@ -40,6 +40,22 @@ export const topicSettingsBytesMax: number = 4 * KiB;
  */
 export const topicStateBytesMax: number = 18 * MiB;
 
+/** A transactional id, in UTF-8. */
+export const transactionalIdBytesMax = 512;
+export const transactionTimeoutMsMax: number = 15 * 60 * 1000;
+/** The transactional ids of a log, and the size of their rows in its state. */
+export const transactionalIdsMax = 10_000;
+export const transactionalIdsBytesMax: number = 2 * MiB;
+/** One transaction. The entry that ends it has a marker for each partition, and all its offsets. */
+export const transactionPartitionsMax = 10_000;
+export const transactionOffsetBytesMax: number = 512 * KiB;
+/** All open transactions in the state of the log. */
+export const openTransactionsBytesMax: number = 2 * MiB;
+/** After this epoch, a transactional id gets a new producer id, as in Kafka. */
+export const transactionEpochMax = 32_766;
+/** All that transactions add to the state: also 28 bytes for each partition that has had one. */
+const transactionStateBytesMax = transactionalIdsBytesMax + openTransactionsBytesMax + 4 * MiB;
+
 /** One group commit, which is one write and one fsync. */
 export const writeBytesMax: number = 4 * MiB;
 /** Accepted appends without an answer; further ones are refused with `RESOURCE_EXHAUSTED`. */
@@ -111,7 +127,7 @@ export const gossipEventBytesMax = 512;
 /** The entries in a frame between replicas. Versions without topics accept no larger frames. */
 export const peerEntriesBytesMax: number = 8 * MiB;
 /** A frame between replicas: entries, or a marker with the state of the log. */
-export const peerFrameBytesMax: number = 40 * MiB;
+export const peerFrameBytesMax: number = 48 * MiB;
 /** The handshake between replicas, and one name in it. */
 export const peerHelloBytesMax: number = 4 * KiB;
 export const peerNameBytesMax = 255;
@@ -215,7 +231,8 @@ assert(
   "the entries of every message fit into a frame",
 );
 assert(
-  topicStateBytesMax + producerPartitionBytesMax + 10 * MiB <= peerFrameBytesMax,
+  topicStateBytesMax + producerPartitionBytesMax + transactionStateBytesMax + 10 * MiB <=
+    peerFrameBytesMax,
   "the state of the log fits into a frame",
 );
 assert(

@@ -70,14 +70,22 @@ export {
   encodeRemovals,
   encodeTopicChange,
   type Erasure,
+  hasParts,
   offsetsOf,
   PART_HEAD_BYTES,
   type PartitionId,
+  partsIn,
   partsOf,
   type Removal,
   type TopicChange,
   type TopicPart,
 } from "./format/topic-entry.ts";
+export {
+  decodeTransaction,
+  encodeTransaction,
+  NEW_PRODUCER_ID,
+  type TransactionChange,
+} from "./format/transaction-entry.ts";
 export { logWire } from "./format/wire.ts";
 export { Log } from "./log.ts";
 export type { LogOptions } from "./options.ts";
@@ -108,3 +116,12 @@ export {
 export { erasuresIn, topicsIn } from "./topics/log-state.ts";
 export { planChange, type TopicRequest } from "./topics/topic-changes.ts";
 export { flagsOfTable, type Partition, type Topic, TopicTable } from "./topics/topic-table.ts";
+export { encodeEnd, type EndOptions, successorOf } from "./topics/transaction-end.ts";
+export {
+  OPEN_BYTES,
+  type OpenPartition,
+  type OpenTransaction,
+  type TransactionRow,
+  transactionRowBytes,
+  type TransactionTable,
+} from "./topics/transaction-table.ts";

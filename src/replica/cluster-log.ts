@@ -17,6 +17,7 @@ import type {
   Clock,
   Labels,
   Observer,
+  Isolation,
   ProducerIdentity,
   Random,
   ReclaimStatus,
@@ -356,6 +357,10 @@ export class ReplicaPartition {
     return this.#records.highWatermark;
   }
 
+  get stableOffset(): number {
+    return this.#records.stableOffset;
+  }
+
   get erasures(): number {
     return this.#deps.replica.erasures;
   }
@@ -369,18 +374,23 @@ export class ReplicaPartition {
     offset: number,
     maxBytes: number,
     signal?: AbortSignal,
+    isolation?: Isolation,
   ): Promise<readonly Uint8Array[]> {
     const { replica, clock, observer } = this.#deps;
     const startedAt = clock.monotonic();
-    const batches = await replica.read(offset, maxBytes, signal, this.#records);
+    const batches = await replica.read(offset, maxBytes, signal, this.#records, isolation);
     observer.measure("read_duration_seconds", secondsSince(clock, startedAt));
     observer.count("reads_total", 1, FROM_DISK);
     return batches;
   }
 
-  readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined {
+  readCached(
+    offset: number,
+    maxBytes: number,
+    isolation?: Isolation,
+  ): readonly Uint8Array[] | undefined {
     const { replica, observer } = this.#deps;
-    const batches = replica.readCached(offset, maxBytes, this.#records);
+    const batches = replica.readCached(offset, maxBytes, this.#records, isolation);
     if (batches !== undefined) observer.count("reads_total", 1, FROM_MEMORY);
     return batches;
   }

@@ -15,6 +15,7 @@ import type {
   AppendOrigin,
   Configuration,
   ConfigurationMember,
+  Isolation,
   ProducerIdentity,
   ReclaimStatus,
   RecordInput,
@@ -280,6 +281,7 @@ export class Replica implements AsyncDisposable {
     maxBytes: number,
     signal?: AbortSignal,
     from: CommittedRecords = this.partitions.default,
+    isolation?: Isolation,
   ): Promise<readonly Uint8Array[]> {
     if (signal?.aborted === true) throw abortError(signal);
     checkOffset(offset);
@@ -290,7 +292,7 @@ export class Replica implements AsyncDisposable {
     if (offset < lowestOffset || offset > limitOffset) throw offsetOutOfRange(offset, from);
     if (offset === limitOffset) return [];
     try {
-      return await from.readBatches(offset, { maxBytes, limitOffset });
+      return await from.readBatches(offset, { maxBytes, limitOffset, isolation });
     } catch (error) {
       throw this.#temporaryIfRepairable(error);
     }
@@ -317,11 +319,12 @@ export class Replica implements AsyncDisposable {
     offset: number,
     maxBytes: number,
     from: CommittedRecords = this.partitions.default,
+    isolation?: Isolation,
   ): readonly Uint8Array[] | undefined {
     const { lowestOffset, highWatermark: limitOffset } = from;
     if (!(offset >= lowestOffset && offset <= limitOffset)) return undefined;
     if (offset === limitOffset) return [];
-    return from.readCached(offset, { maxBytes, limitOffset });
+    return from.readCached(offset, { maxBytes, limitOffset, isolation });
   }
 
   /**

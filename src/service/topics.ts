@@ -5,6 +5,7 @@ import type {
   AppendOptions,
   AppendOrigin,
   AppendOutcome,
+  Isolation,
   ProducerIdentity,
   ReclaimStatus,
   RecordInput,
@@ -104,6 +105,7 @@ export interface ListedTopic extends TopicState {
   readonly partitions: readonly {
     readonly lowestOffset: number;
     readonly nextOffset: number;
+    readonly stableOffset: number;
     readonly appendedBytes: number;
     readonly removedBytes: number;
   }[];
@@ -120,24 +122,41 @@ export interface PartitionReader extends TopicPartition {
   readonly lowestOffset: number;
   /** One past the highest committed offset. */
   readonly highWatermark: number;
+  /**
+   * The first offset of the oldest open transaction, but at least the lowest offset. Without one, it is
+   * the high watermark.
+   */
+  readonly stableOffset: number;
 
   /**
    * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch.
-   * The first may begin before `offset`. Empty if `offset` equals the high watermark. The arrays
-   * are shared and must not be modified. Rejects with `OFFSET_OUT_OF_RANGE` below the lowest offset
-   * and above the high watermark, and with `DATA_LOSS` if the stored records are damaged.
+   * The first may begin before `offset`. The arrays are shared and must not be modified. Rejects with
+   * `OFFSET_OUT_OF_RANGE` below the lowest offset and above the high watermark, and with `DATA_LOSS`
+   * if the stored records are damaged.
+   *
+   * Without `isolation`, it is empty from the stable offset on, and has a gap batch in place of each
+   * aborted batch and marker. Those count towards `maxBytes` with their stored size.
    */
-  read(offset: number, maxBytes: number, signal?: AbortSignal): Promise<readonly Uint8Array[]>;
+  read(
+    offset: number,
+    maxBytes: number,
+    signal?: AbortSignal,
+    isolation?: Isolation,
+  ): Promise<readonly Uint8Array[]>;
 
   /** The same from memory; undefined if the disk would have to be read. */
-  readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined;
+  readCached(
+    offset: number,
+    maxBytes: number,
+    isolation?: Isolation,
+  ): readonly Uint8Array[] | undefined;
 
   /** The first offset appended at or after a time (ms since 1970); undefined if there is none. */
   offsetAtTime(timestampMs: number, signal?: AbortSignal): Promise<number | undefined>;
 
   /**
-   * Calls back after each increase of the high watermark. Returns a function that unsubscribes. The
-   * listener must not throw.
+   * Calls back after each increase of the high watermark or the stable offset. Returns a function that
+   * unsubscribes. The listener must not throw.
    */
   onCommit(listener: () => void): () => void;
 

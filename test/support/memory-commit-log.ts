@@ -287,6 +287,9 @@ function readerOf(log: MemoryCommitLog): PartitionReader {
     get highWatermark() {
       return log.highWatermark;
     },
+    get stableOffset() {
+      return log.highWatermark;
+    },
     get erasures() {
       return log.erasures;
     },

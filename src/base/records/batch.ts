@@ -21,11 +21,10 @@ export const BATCH_PREFIX_BYTES = 12;
 export const BATCH_CRC_START = 21;
 export const BATCH_MAGIC = 2;
 const CRC_AT = 17;
-const LAST_OFFSET_DELTA_AT = 23;
 const BASE_TIMESTAMP_AT = 27;
 const PRODUCER_ID_AT = 43;
 /** The position of the lower byte of `attributes`, which contains all bits that Kafka defines. */
-const ATTRIBUTES_LOW_BYTE = 22;
+export const ATTRIBUTES_LOW_BYTE = 22;
 
 /** Bits of `attributes`. */
 export const BATCH_ATTRIBUTES = {
@@ -181,6 +180,11 @@ export function batchEndOffset(bytes: Uint8Array): number {
   return batchBaseOffset(bytes) + getInt32(bytes, 23) + 1;
 }
 
+/** −1 if the batch has no producer stamp. */
+export function batchProducerId(bytes: Uint8Array): number {
+  return getInt32(bytes, PRODUCER_ID_AT) * 4294967296 + getUint32(bytes, PRODUCER_ID_AT + 4);
+}
+
 /** Whether some offsets of a batch have no record, because records were removed. */
 export function batchHasGaps(bytes: Uint8Array): boolean {
   return getInt32(bytes, 57) !== getInt32(bytes, 23) + 1;
@@ -200,16 +204,18 @@ export function isIncompleteBatch(batch: Uint8Array): boolean {
 }
 
 /**
- * A batch without its records, which were removed. The offsets, the number of records and the
- * producer's stamp stay, because the state of a log depends on them. In place of the checksum, it has
- * the size that the batch had when it was appended, which is `formerBytes`.
+ * A batch without its records, which were removed. The offsets, the number of records, the
+ * producer's stamp and the bits of transactions stay, because the state of a log depends on them. In
+ * place of the checksum, it has the size that the batch had when it was appended: `formerBytes`.
  */
 export function emptyBatch(batch: Uint8Array, formerBytes: number = batch.length): Uint8Array {
   if (isEmptiedBatch(batch)) return batch;
   const emptied = new Uint8Array(batch.subarray(0, BATCH_OVERHEAD_BYTES));
   putInt32(emptied, 8, BATCH_OVERHEAD_BYTES - BATCH_PREFIX_BYTES);
   putInt32(emptied, CRC_AT, formerBytes);
-  emptied.fill(0, BATCH_CRC_START, LAST_OFFSET_DELTA_AT);
+  const { transactional, control } = BATCH_ATTRIBUTES;
+  emptied[BATCH_CRC_START] = 0;
+  emptied[ATTRIBUTES_LOW_BYTE] = (batch[ATTRIBUTES_LOW_BYTE] as number) & (transactional | control);
   emptied.fill(0, BASE_TIMESTAMP_AT, PRODUCER_ID_AT);
   return emptied;
 }

@@ -11,7 +11,7 @@ export interface Control {
   readonly featureLevel: number;
   readonly logStart: LogStart;
   /**
-   * The size of all entries of topic records; undefined means 0. Without them, a segment's size is
+   * The size of all entries with batches of topics; undefined means 0. Without them, a segment's size is
    * that of `default`.
    */
   readonly topicBytes?: number | undefined;
@@ -36,7 +36,8 @@ export function controlAfter(control: Control, entry: Entry): Control {
       return { ...control, logStart: decodeLogStart(entry.payload) };
     case ENTRY_TYPE.featureLevel:
       return { ...control, featureLevel: getU32(entry.payload, 0) };
-    case ENTRY_TYPE.topicRecords: {
+    case ENTRY_TYPE.topicRecords:
+    case ENTRY_TYPE.transaction: {
       const { configuration, configurationIndex, featureLevel, logStart } = control;
       const topicBytes = (control.topicBytes ?? 0) + entry.payload.length;
       return { configuration, configurationIndex, featureLevel, logStart, topicBytes };

@@ -6,7 +6,9 @@ import {
   BATCH_OVERHEAD_BYTES,
   batchBaseOffset,
   batchEndOffset,
+  concatBytes,
   DEFAULT_TOPIC_ID,
+  ENTRY_TYPE,
   formerBatchBytes,
   getU32,
   getU64,
@@ -17,7 +19,7 @@ import {
   settingsFromStore,
   settingsToStore,
 } from "../../base/index.ts";
-import type { TopicSettings } from "../../base/index.ts";
+import type { Entry, TopicSettings } from "../../base/index.ts";
 import type { OffsetRange } from "./erased-batch.ts";
 
 /** The partition of a topic, as entries name it. */
@@ -41,7 +43,7 @@ export interface LostEnd extends PartitionId {
   readonly nextOffset: number;
 }
 
-/** One batch in an entry of type `topicRecords`. */
+/** One batch in an entry of type `topicRecords` or `transaction`. */
 export interface TopicPart extends PartitionId {
   /** A RecordBatch with the partition's offsets. */
   readonly batch: Uint8Array;
@@ -104,10 +106,43 @@ export function formerPartBytes({ batch, formerBytes }: TopicPart): number {
   return formerBytes ?? formerBatchBytes(batch);
 }
 
-/** The parts of an entry; batches are views. Throws `UNSUPPORTED_FORMAT` if it is malformed. */
-export function partsOf(payload: Uint8Array): TopicPart[] {
+/** Whether entries of a type can have batches of topics. */
+export function hasParts(type: number): boolean {
+  return type === ENTRY_TYPE.topicRecords || type === ENTRY_TYPE.transaction;
+}
+
+type Content = Pick<Entry, "type" | "payload">;
+
+const NO_PARTS: readonly TopicPart[] = [];
+
+/** The batches of topics in an entry of any type, as views. Throws `UNSUPPORTED_FORMAT`. */
+export function partsIn(entry: Content): readonly TopicPart[] {
+  return hasParts(entry.type) ? partsOf(entry.payload, partsStart(entry)) : NO_PARTS;
+}
+
+/** The position of the parts in the payload of an entry that can have some. */
+export function partsStart({ type, payload }: Content): number {
+  return type === ENTRY_TYPE.transaction ? transactionHeadBytes(payload) : 0;
+}
+
+/** The payload of such an entry with other parts. */
+export function payloadWithParts(entry: Content, parts: readonly TopicPart[]): Uint8Array {
+  const start = partsStart(entry);
+  const encoded = encodeParts(parts);
+  return start === 0 ? encoded : concatBytes([entry.payload.subarray(0, start), encoded]);
+}
+
+/** The size of what precedes the parts in an entry of type `transaction`. */
+export function transactionHeadBytes(payload: Uint8Array): number {
+  const bytes = payload.length < 4 ? 0 : getU32(payload, 0);
+  if (bytes >= 4 && bytes <= payload.length) return bytes;
+  throw malformed("the entry of a transaction is truncated");
+}
+
+/** The parts from `start` on; batches are views. Throws `UNSUPPORTED_FORMAT` if they are malformed. */
+export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
   const parts: TopicPart[] = [];
-  let at = 0;
+  let at = start;
   while (at < payload.length) {
     const batchAt = at + PART_HEAD_BYTES;
     if (batchAt > payload.length) throw malformed("an entry of topic records is truncated");

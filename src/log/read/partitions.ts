@@ -49,6 +49,8 @@ export function findPartition(table: TopicTable, of: TopicPartition): PartitionI
 export interface PartitionRecords extends PartitionReads, PartitionId {
   /** One past the highest committed offset. */
   readonly highWatermark: number;
+  /** Where the oldest open transaction begins, but at least the lowest offset; else the high watermark. */
+  readonly stableOffset: number;
   /** Calls back after each commit that changes the partition. Returns a function that ends this. */
   onCommit(listener: () => void): () => void;
 }
@@ -100,6 +102,11 @@ class DefaultRecords implements PartitionRecords {
   }
 
   get highWatermark(): number {
+    return this.#end();
+  }
+
+  /** Transactions cannot write to `default`. */
+  get stableOffset(): number {
     return this.#end();
   }
 

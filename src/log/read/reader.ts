@@ -1,5 +1,5 @@
 import { ENTRY_TYPE, isEmptiedBatch, offsetOutOfRange, ProglogError } from "../../base/index.ts";
-import type { Entry } from "../../base/index.ts";
+import type { Entry, Isolation } from "../../base/index.ts";
 import { unreadable } from "../disk/disk-errors.ts";
 import type { IndexRow } from "../segment/indexes.ts";
 import type { Cursor, DamagedRange } from "../segment/scan.ts";
@@ -12,6 +12,8 @@ export interface ReadBatchesOptions {
   readonly maxBytes: number;
   /** Records at or above this offset are not read, because they are not committed. */
   readonly limitOffset: number;
+  /** Without it, a read of a topic has no open or aborted records, and no markers. */
+  readonly isolation?: Isolation | undefined;
 }
 
 export interface ReadEntriesOptions {

@@ -500,6 +500,10 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     return this.#state.nextOffset;
   }
 
+  get stableOffset(): number {
+    return Math.max(this.#state.stableOffset, this.lowestOffset);
+  }
+
   readCached(
     offset: number,
     { maxBytes, limitOffset }: ReadBatchesOptions,

@@ -16,6 +16,7 @@ const ABOUT_TOPICS: ReadonlySet<number> = new Set([
   ENTRY_TYPE.topicRecords,
   ENTRY_TYPE.topic,
   ENTRY_TYPE.removal,
+  ENTRY_TYPE.transaction,
 ]);
 
 /** Whether an entry needs feature level 1. */

@@ -4,6 +4,7 @@ import {
   getU32,
   getU64,
   isInternalTopic,
+  isMarkerBatch,
   ProglogError,
   putU32,
   putU64,
@@ -18,11 +19,14 @@ import {
   encodeSettings,
   formerPartBytes,
   offsetsOf,
-  partsOf,
+  hasParts,
+  partsIn,
 } from "../format/topic-entry.ts";
 import type { LostEnd, PartitionId, Removal, TopicChange } from "../format/topic-entry.ts";
+import { decodeTransaction } from "../format/transaction-entry.ts";
 import * as limits from "../limits.ts";
 import { Erasures } from "./erasures.ts";
+import { TransactionTable } from "./transaction-table.ts";
 
 /** A partition of a topic. It shows the row in the table, and the last one after a deletion. */
 export class Partition implements PartitionId {
@@ -45,6 +49,12 @@ export class Partition implements PartitionId {
 
   get nextOffset(): number {
     return this.#read(ROW.nextOffset);
+  }
+
+  /** The first offset of the oldest open transaction, but at least the lowest; else the next offset. */
+  get stableOffset(): number {
+    const first = this.topic.transactions.firstOpenOffset(this);
+    return first === undefined ? this.nextOffset : Math.max(first, this.lowestOffset);
   }
 
   /** When the last batch was appended, in ms since 1970, rounded up to seconds; 0: never. */
@@ -83,12 +93,15 @@ export class Topic {
   place: Piece;
   /** Its encoded name and settings. */
   text: Piece;
+  /** Those of its table. */
+  readonly transactions: TransactionTable;
   /** Created when they are first asked for, because there may be 100,000 topics. */
   #partitions = NO_PARTITIONS;
 
   constructor(
     { id, name, settings }: Pick<Topic, "id" | "name" | "settings">,
     { rows, place, text }: Pick<Topic, "rows" | "place" | "text">,
+    transactions: TransactionTable,
   ) {
     this.id = id;
     this.name = name;
@@ -96,6 +109,7 @@ export class Topic {
     this.rows = rows;
     this.place = place;
     this.text = text;
+    this.transactions = transactions;
   }
 
   get partitionCount(): number {
@@ -137,6 +151,7 @@ export class TopicTable implements SideState {
   #isIncomplete = false;
   /** Also those of `default`. */
   readonly erasures: Erasures = new Erasures();
+  readonly transactions: TransactionTable = new TransactionTable();
 
   /**
    * Whether entries were lost by damage, perhaps also some that created topics. A topic that is
@@ -177,7 +192,7 @@ export class TopicTable implements SideState {
     return this.#rows.usedBytes / ROW_BYTES;
   }
 
-  /** The size of `encode()`. */
+  /** The size of `encode()` without the transactions, which have their own limits. */
   get encodedBytes(): number {
     const { encodedBytes } = this.erasures;
     const isEmpty = this.size === 0 && !this.#isIncomplete && encodedBytes === 0;
@@ -197,20 +212,13 @@ export class TopicTable implements SideState {
     return this.#byId.get(topicId)?.partitions[partition];
   }
 
-  apply({ type, payload, index, appendedAt }: Entry): void {
-    if (type === ENTRY_TYPE.topicRecords) {
-      for (const part of partsOf(payload)) {
-        const row = this.#rowOf(part);
-        if (row === undefined) continue;
-        const { bytes } = this.#rows;
-        const appendedBytes = getU64(bytes, row + ROW.appendedBytes) + formerPartBytes(part);
-        const { from, to } = offsetsOf(part.batch);
-        if (!isInternalTopic(this.#byId.get(part.topicId) as Topic))
-          this.appliedRecords += to - from;
-        putU64(bytes, row + ROW.nextOffset, to);
-        putU64(bytes, row + ROW.appendedBytes, appendedBytes);
-        putU32(bytes, row + ROW.lastAppendedAt, Math.ceil(appendedAt / 1_000));
-      }
+  apply(entry: Entry): void {
+    const { type, payload, index } = entry;
+    if (hasParts(type)) {
+      this.#applyParts(entry);
+      if (type !== ENTRY_TYPE.transaction) return;
+      const exists = (id: PartitionId): boolean => this.#rowOf(id) !== undefined;
+      this.transactions.apply(decodeTransaction(payload), entry, exists);
     } else if (type === ENTRY_TYPE.topic) {
       this.#change(decodeTopicChange(payload), index);
     } else if (type === ENTRY_TYPE.removal) {
@@ -219,6 +227,23 @@ export class TopicTable implements SideState {
       for (const erasure of erasures) this.erasures.add({ ...erasure, index });
     } else if (type === ENTRY_TYPE.logStart) {
       this.erasures.removeBefore(decodeLogStart(payload).index);
+    }
+  }
+
+  #applyParts(entry: Entry): void {
+    const hasTransactions = !this.transactions.isEmpty;
+    for (const part of partsIn(entry)) {
+      const row = this.#rowOf(part);
+      if (row === undefined) continue;
+      const { bytes } = this.#rows;
+      const appendedBytes = getU64(bytes, row + ROW.appendedBytes) + formerPartBytes(part);
+      const { from, to } = offsetsOf(part.batch);
+      if (!isInternalTopic(this.#byId.get(part.topicId) as Topic) && !isMarkerBatch(part.batch))
+        this.appliedRecords += to - from;
+      putU64(bytes, row + ROW.nextOffset, to);
+      putU64(bytes, row + ROW.appendedBytes, appendedBytes);
+      putU32(bytes, row + ROW.lastAppendedAt, Math.ceil(entry.appendedAt / 1_000));
+      if (hasTransactions) this.transactions.applyPart(part, entry);
     }
   }
 
@@ -267,7 +292,13 @@ export class TopicTable implements SideState {
       if (former !== undefined) this.#remove(former);
       const text = this.#addText(index, name, settings);
       const place = this.#addRows(index, 0, partitions);
-      this.#add(new Topic({ id: index, name, settings }, { rows: this.#rows, place, text }));
+      this.#add(
+        new Topic(
+          { id: index, name, settings },
+          { rows: this.#rows, place, text },
+          this.transactions,
+        ),
+      );
       return;
     }
     const topic = this.#byId.get(change.topicId);
@@ -301,6 +332,7 @@ export class TopicTable implements SideState {
     const { place } = topic;
     this.#byId.delete(topic.id);
     this.#byName.delete(topic.name);
+    this.transactions.deleteTopic(topic.id);
     if (this.#order?.added.delete(topic) === false) this.#order.hasRemoved = true;
     this.#texts.remove(topic.text);
     this.#rows.remove(place);
@@ -338,20 +370,24 @@ export class TopicTable implements SideState {
    * Head: version u32 (1) · topics u32 · partitions u32 · flags u32. Then one row for each partition,
    * sorted by topic id and partition: topic id u64 · partition u32 · last append u32 (s) · lowest offset u64 ·
    * next offset u64 · appended bytes u64 · removed bytes u64. Then each topic: id u64 · bytes of
-   * the name u32 · bytes of the settings u32 · name · settings. Then the erased records, if there are
-   * any. Equal tables have equal bytes; the empty table has none.
+   * the name u32 · bytes of the settings u32 · name · settings. Then the transactions and the erased
+   * records, if there are any. Equal tables have equal bytes; the empty table has none.
    */
   encode(): Uint8Array {
-    const bytes = new Uint8Array(this.encodedBytes);
+    const transactions = this.transactions.encode();
+    const ownBytes = Math.max(this.encodedBytes, transactions.length > 0 ? HEAD_BYTES : 0);
+    const bytes = new Uint8Array(ownBytes + transactions.length);
     if (bytes.length === 0) return bytes;
     putU32(bytes, 0, VERSION);
     putU32(bytes, 4, this.size);
     putU32(bytes, 8, this.partitionCount);
     const flags =
-      (this.#isIncomplete ? FLAGS.incomplete : 0) + (this.erasures.count > 0 ? FLAGS.erasures : 0);
+      (this.#isIncomplete ? FLAGS.incomplete : 0) +
+      (this.erasures.count > 0 ? FLAGS.erasures : 0) +
+      (transactions.length > 0 ? FLAGS.transactions : 0);
     putU32(bytes, 12, flags);
     const end = this.#rows.copyTo(bytes, HEAD_BYTES, this.#pieces("place"));
-    this.#texts.copyTo(bytes, end, this.#pieces("text"));
+    bytes.set(transactions, this.#texts.copyTo(bytes, end, this.#pieces("text")));
     this.erasures.encodeInto(bytes, bytes.length - this.erasures.encodedBytes);
     return bytes;
   }
@@ -370,16 +406,21 @@ export class TopicTable implements SideState {
     this.#texts = new Arena();
     this.#isIncomplete = false;
     this.erasures.clear();
+    this.transactions.clear();
     if (bytes.length === 0) return;
     if (bytes.length < HEAD_BYTES || getU32(bytes, 0) !== VERSION) {
       throw malformed("has an unknown version");
     }
     const topics = getU32(bytes, 4);
-    const { isIncomplete, hasErasures } = flagsOfTable(bytes);
+    const { isIncomplete, hasErasures, hasTransactions } = flagsOfTable(bytes);
     this.#isIncomplete = isIncomplete;
-    const textsEnd = hasErasures ? this.erasures.restoreFromEnd(bytes) : bytes.length;
+    const end = hasErasures ? this.erasures.restoreFromEnd(bytes) : bytes.length;
+    if (end === undefined) throw malformed("is truncated");
+    const textsEnd = hasTransactions
+      ? this.transactions.restoreFromEnd(bytes.subarray(0, end))
+      : end;
     const rowsEnd = HEAD_BYTES + getU32(bytes, 8) * ROW_BYTES;
-    if (textsEnd === undefined || rowsEnd > textsEnd) throw malformed("is truncated");
+    if (rowsEnd > textsEnd) throw malformed("is truncated");
     this.#rows = new Arena(bytes.slice(HEAD_BYTES, rowsEnd));
     this.#texts = new Arena(bytes.slice(rowsEnd, textsEnd));
     const texts = Buffer.from(this.#texts.bytes.buffer);
@@ -409,7 +450,7 @@ export class TopicTable implements SideState {
       settingsAt === end ? NO_SETTINGS : decodeSettings(texts.subarray(settingsAt, end));
     const place = { at: row, length: this.#rowsOfTopic(id, row) };
     const text = { at, length: end - at };
-    return new Topic({ id, name, settings }, { rows: this.#rows, place, text });
+    return new Topic({ id, name, settings }, { rows: this.#rows, place, text }, this.transactions);
   }
 
   /** The size of all rows of a topic from `from` on. */
@@ -426,7 +467,7 @@ export class TopicTable implements SideState {
 
 const VERSION = 1;
 const HEAD_BYTES = 16;
-const FLAGS = { incomplete: 1, erasures: 2 } as const;
+const FLAGS = { incomplete: 1, erasures: 2, transactions: 4 } as const;
 const ROW_BYTES = 48;
 /** The positions of fields in a row. It begins with the topic's id. */
 const ROW = {
@@ -465,11 +506,13 @@ export interface TopicRow {
 export function flagsOfTable(bytes: Uint8Array): {
   readonly isIncomplete: boolean;
   readonly hasErasures: boolean;
+  readonly hasTransactions: boolean;
 } {
   const flags = bytes.length < HEAD_BYTES ? 0 : getU32(bytes, 12);
   return {
     isIncomplete: (flags & FLAGS.incomplete) !== 0,
     hasErasures: (flags & FLAGS.erasures) !== 0,
+    hasTransactions: (flags & FLAGS.transactions) !== 0,
   };
 }
 

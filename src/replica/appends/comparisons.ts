@@ -205,7 +205,10 @@ class Originals {
   #rangeOf({ batch, partition }: Place): Range {
     const { lowestOffset } = partition ?? this.#log;
     const limitOffset = batch.baseOffset + batch.recordCount;
-    return [Math.max(batch.baseOffset, lowestOffset), { maxBytes: 1, limitOffset }];
+    return [
+      Math.max(batch.baseOffset, lowestOffset),
+      { maxBytes: 1, limitOffset, isolation: "uncommitted" },
+    ];
   }
 
   #readsOf({ partition }: Place): Pick<PartitionReads, "readBatches" | "readCached"> {

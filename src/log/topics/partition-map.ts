@@ -1,0 +1,43 @@
+import type { PartitionId } from "../format/topic-entry.ts";
+
+/** Values by partition. A lookup allocates nothing. */
+export class PartitionMap<Value> {
+  readonly #topics = new Map<number, Map<number, Value>>();
+  #size = 0;
+
+  get size(): number {
+    return this.#size;
+  }
+
+  get({ topicId, partition }: PartitionId): Value | undefined {
+    return this.#topics.get(topicId)?.get(partition);
+  }
+
+  set({ topicId, partition }: PartitionId, value: Value): void {
+    let partitions = this.#topics.get(topicId);
+    if (partitions === undefined) {
+      partitions = new Map();
+      this.#topics.set(topicId, partitions);
+    }
+    if (!partitions.has(partition)) this.#size += 1;
+    partitions.set(partition, value);
+  }
+
+  /** Returns the values that the topic had. */
+  deleteTopic(topicId: number): Value[] {
+    const deleted = [...(this.#topics.get(topicId)?.values() ?? [])];
+    this.#topics.delete(topicId);
+    this.#size -= deleted.length;
+    return deleted;
+  }
+
+  clear(): void {
+    this.#topics.clear();
+    this.#size = 0;
+  }
+
+  /** By topic, in the order in which topics and their partitions were added. */
+  *[Symbol.iterator](): Generator<Value> {
+    for (const partitions of this.#topics.values()) yield* partitions.values();
+  }
+}
