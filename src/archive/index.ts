@@ -37,5 +37,6 @@ export {
   type RestoreTarget,
 } from "./restore/plan.ts";
 export type { Progress } from "./restore/reading.ts";
+export { abortOpenTransactions } from "./restore/open-transactions.ts";
 export { restoreLog } from "./restore/restore.ts";
 export { verifyArchive } from "./restore/verify.ts";

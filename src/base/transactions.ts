@@ -42,6 +42,8 @@ export interface MarkerOptions {
 /** The size of every marker. */
 export const MARKER_BYTES: number = BATCH_OVERHEAD_BYTES + 17;
 const BASE_SEQUENCE_AT = 53;
+/** The last byte of the key, which follows five fields of one byte. */
+const MARKER_TYPE_AT = BATCH_OVERHEAD_BYTES + 8;
 
 /**
  * A marker as Kafka writes it. Its one record has the key version i16 (0) · type i16 (0 abort, 1
@@ -59,6 +61,11 @@ export function markerBatch(options: MarkerOptions): Uint8Array {
   new DataView(batch.buffer, batch.byteOffset).setInt32(BASE_SEQUENCE_AT, -1);
   addAttributes(batch, BATCH_ATTRIBUTES.transactional | BATCH_ATTRIBUTES.control);
   return batch;
+}
+
+/** The result that a marker states. */
+export function markerResult(marker: Uint8Array): TransactionResult {
+  return marker[MARKER_TYPE_AT] === 1 ? "commit" : "abort";
 }
 
 /** Sets the bit of a transaction in a batch, in place, and returns the batch. */

@@ -36,6 +36,8 @@ const PLAIN_RECORDS = 10_000;
 export interface DurableRecords extends PartitionReads {
   /** The offset after the last one. */
   readonly highWatermark: number;
+  /** Reads end here. It is lower if a server has left a transaction open. */
+  readonly stableOffset: number;
 }
 
 /** The records of a topic, or of `default`, in a log opened by `openLog`. */
@@ -94,9 +96,9 @@ export abstract class EmbeddedRecords {
       );
     }
     const found = this.#find();
-    const { lowestOffset, highWatermark } = found;
-    const options = { maxBytes: 1, limitOffset: highWatermark };
-    const [batch] = offset < highWatermark ? await this.#read(found, offset, options) : [];
+    const { lowestOffset, highWatermark, stableOffset } = found;
+    const options = { maxBytes: 1, limitOffset: stableOffset };
+    const [batch] = offset < stableOffset ? await this.#read(found, offset, options) : [];
     const cursor = batch && (await openBatch(batch));
     cursor?.skipTo(offset);
     // Batches that Kafka's tools have copied into a topic may have no record at some offsets.
@@ -109,7 +111,7 @@ export abstract class EmbeddedRecords {
     warnings.ofOptions("reading with openLog", options, BATCHES_OPTIONS);
     const { maxBytes = limits.readChunkBytes, signal } = options;
     const found = this.#find();
-    const limitOffset = found.highWatermark;
+    const limitOffset = found.stableOffset;
     const pageFrom = (offset: number): Promise<Uint8Array[]> | undefined =>
       offset < limitOffset ? this.#read(found, offset, { maxBytes, limitOffset }) : undefined;
     let page = pageFrom(await this.#offsetOf(found, options.from));

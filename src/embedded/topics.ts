@@ -291,6 +291,7 @@ class TopicRecords extends EmbeddedRecords {
 const NO_RECORDS: DurableRecords = {
   lowestOffset: 0,
   highWatermark: 0,
+  stableOffset: 0,
   readCached: () => [],
   readBatches: () => Promise.resolve([]),
   offsetAtTime: () => Promise.resolve(undefined),

@@ -20,7 +20,7 @@ import type { LogStart } from "./format/log-start.ts";
 import { decodeSide, markerOf } from "./format/side-file.ts";
 import type { PrefixMarker } from "./format/side-file.ts";
 import type { HardState, StateFile } from "./format/state-file.ts";
-import { DEFAULT_PARTITION, offsetsOf, partsOf } from "./format/topic-entry.ts";
+import { DEFAULT_PARTITION } from "./format/topic-entry.ts";
 import type { Removal } from "./format/topic-entry.ts";
 import { SpaceGuard } from "./free-space.ts";
 import * as limits from "./limits.ts";
@@ -82,7 +82,7 @@ export class Log implements AsyncDisposable {
   readonly #reclaim: Reclaim;
   readonly #repairLock = new RepairLock();
   readonly #state: LogState;
-  readonly #committed = new CommittedTopics(() => this.#tail.clear());
+  readonly #committed: CommittedTopics;
   readonly #topicReader: TopicReader;
   readonly #topicRetention: TopicRetention;
   readonly #batchRetention: BatchRetention;
@@ -113,6 +113,7 @@ export class Log implements AsyncDisposable {
     this.#segments.markIndexesUsed(this.#segments.active);
     this.#ages = new SegmentAges(options, this.#segments.active.end.appendedAt);
     this.#tail = new TailCache(options.tailCacheBytesMax);
+    this.#committed = new CommittedTopics(this.#tail);
     this.#reader = new Reader(this.#segments, this.#tail);
     this.#topicReader = new TopicReader(this.#segments, () => this.#appender.isBusy);
     this.#topicRetention = new TopicRetention(this.#segments, this.#committed);
@@ -279,22 +280,9 @@ export class Log implements AsyncDisposable {
    * Why an entry from another replica does not continue the partitions of topics here; undefined if
    * it does. `default` is checked by the entry's own offset.
    */
-  conflictWith({ type, payload }: Entry): string | undefined {
-    if (type !== ENTRY_TYPE.topicRecords) return undefined;
+  conflictWith(entry: Entry): string | undefined {
     // After a full disk, the topics are incomplete for a moment, and `append` rejects every entry.
-    if (this.isTruncating) return undefined;
-    const ends = new Map<Partition, number>();
-    for (const part of partsOf(payload)) {
-      const { from, to } = offsetsOf(part.batch);
-      const partition = this.topics.partition(part);
-      const next = partition && (ends.get(partition) ?? partition.nextOffset);
-      if (partition === undefined || from !== next) {
-        const found = next === undefined ? "does not exist" : `has the next offset ${next}`;
-        return `partition ${part.partition} of topic ${part.topicId} ${found}, not ${from}`;
-      }
-      ends.set(partition, to);
-    }
-    return undefined;
+    return this.isTruncating ? undefined : this.topics.conflictWith(entry);
   }
 
   /** The free space when it was last read, and the space that is reserved. */

@@ -1,5 +1,6 @@
 /** Creates a data directory from a backup or an archive. */
 import {
+  abortOpenTransactions,
   configurationAtEnd,
   planRestore,
   restoreLog,
@@ -222,4 +223,5 @@ async function create<T>(
 async function makeOnlyVoter({ log, directory }: DataLog): Promise<void> {
   const { name, replicaId } = directory.meta;
   await recoverAlone(log, { name, replicaId }, systemClock.now());
+  await abortOpenTransactions(log, systemClock.now());
 }

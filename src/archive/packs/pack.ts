@@ -19,7 +19,7 @@ import {
   erasuresIn,
   Indexes,
   logWire,
-  partsOf,
+  partsIn,
 } from "../../log/index.ts";
 import type { Cursor, Frames, KnownErasure, PrefixMarker } from "../../log/index.ts";
 import type { ObjectBody } from "../stores/object-store.ts";
@@ -71,12 +71,12 @@ export class EntryFacts {
     this.logBytes += bytes.length;
   }
 
-  #note({ type, payload, index }: Entry): void {
+  #note(entry: Entry): void {
+    const { type, payload, index } = entry;
+    for (const { batch } of partsIn(entry)) this.#noteBatch(batch);
     if (type === ENTRY_TYPE.records) {
       this.defaultBytes += formerBatchBytes(payload);
       this.#noteBatch(payload);
-    } else if (type === ENTRY_TYPE.topicRecords) {
-      for (const { batch } of partsOf(payload)) this.#noteBatch(batch);
     } else if (type === ENTRY_TYPE.removal) {
       for (const each of decodeRemovals(payload).erasures) this.erasures.add({ ...each, index });
     } else if (type === ENTRY_TYPE.logStart) {

@@ -1,11 +1,13 @@
-import { isEmptiedBatch, readBatchHeader } from "../../base/index.ts";
-import type { ProglogError } from "../../base/index.ts";
+import { isEmptiedBatch, isMarkerBatch, markerResult, readBatchHeader } from "../../base/index.ts";
+import type { ProducerIdentity, ProglogError } from "../../base/index.ts";
 import { isUnreadable, openBatch } from "../../compression/index.ts";
 import {
   decodeRemovals,
   decodeTopicChange,
+  decodeTransaction,
   ENTRY_TYPE,
-  partsOf,
+  NEW_PRODUCER_ID,
+  partsIn,
   topicsIn,
   TopicTable,
 } from "../../log/index.ts";
@@ -126,18 +128,12 @@ class EntryLines {
     return { ...line, ...content };
   }
 
-  #contentOf({ type, payload }: Entry): object {
+  #contentOf(entry: Entry): object {
+    const { type, payload } = entry;
     if (type === ENTRY_TYPE.records) return this.#batch(payload);
     if (type === ENTRY_TYPE.topic) return this.#change(decodeTopicChange(payload));
-    if (type === ENTRY_TYPE.topicRecords) {
-      const parts = partsOf(payload).map((part) => {
-        const { baseOffset, recordCount } = readBatchHeader(part.batch);
-        const { length: bytes } = part.batch;
-        const facts = { baseOffset, recordCount, bytes };
-        return { ...this.#nameOf(part), ...facts, ...this.#batch(part.batch) };
-      });
-      return { parts };
-    }
+    if (type === ENTRY_TYPE.topicRecords) return { parts: this.#parts(entry) };
+    if (type === ENTRY_TYPE.transaction) return this.#transaction(entry);
     if (type !== ENTRY_TYPE.removal) return {};
     const { removals, erasures } = decodeRemovals(payload);
     return {
@@ -154,6 +150,48 @@ class EntryLines {
         }),
       }),
     };
+  }
+
+  #parts(entry: Entry): object[] {
+    return partsIn(entry).map((part) => {
+      const { baseOffset, recordCount } = readBatchHeader(part.batch);
+      const { length: bytes } = part.batch;
+      const facts = { baseOffset, recordCount, bytes };
+      return { ...this.#nameOf(part), ...facts, ...this.#batch(part.batch) };
+    });
+  }
+
+  #transaction(entry: Entry): object {
+    const change = decodeTransaction(entry.payload);
+    const idOf = ({ id }: ProducerIdentity): number => (id === NEW_PRODUCER_ID ? entry.index : id);
+    const { kind, producer } = change;
+    const { transactionalId } =
+      kind === "init" ? change : (this.#topics.transactions.ofProducer(producer.id) ?? {});
+    const head = {
+      change: kind,
+      transactionalId,
+      producerId: idOf(producer),
+      producerEpoch: producer.epoch,
+    };
+    switch (kind) {
+      case "init":
+        return {
+          ...head,
+          owner: change.owner,
+          timeoutMs: change.timeoutMs,
+          dropped: change.dropped,
+        };
+      case "add":
+        return { ...head, partitions: change.partitions.map((each) => this.#nameOf(each)) };
+      case "offsets":
+        return head;
+      case "end": {
+        const { result, next } = change;
+        const aborted = change.aborted.map((each) => ({ ...this.#nameOf(each), ...each }));
+        const after = { nextProducerId: idOf(next), nextProducerEpoch: next.epoch };
+        return { ...head, result, ...after, aborted, parts: this.#parts(entry) };
+      }
+    }
   }
 
   #change(change: TopicChange): object {
@@ -175,6 +213,7 @@ class EntryLines {
     if (isEmptiedBatch(batch)) return { removed: true };
     const { producerId, producerEpoch, baseSequence, attributes } = readBatchHeader(batch);
     const stamp = producerId < 0 ? {} : { producerId, producerEpoch, baseSequence };
+    if (isMarkerBatch(batch)) return { attributes, ...stamp, marker: markerResult(batch) };
     if (!this.#withRecords) return { attributes, ...stamp };
     return { attributes, ...stamp, records: batch };
   }

@@ -1,6 +1,6 @@
 import { isCompressed, ProglogError } from "../../base/index.ts";
 import { inflateBatch, isUnreadable } from "../../compression/index.ts";
-import { ENTRY_TYPE, offsetsOf, partsOf } from "../../log/index.ts";
+import { offsetsOf, partsIn } from "../../log/index.ts";
 import type { DamagedRange, Entry, Log, Partition } from "../../log/index.ts";
 import { READ_BYTES } from "./data-directory.ts";
 
@@ -56,9 +56,8 @@ export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<Topi
     expected.set(partition, Math.max(fromOffset, to));
   };
   for await (const entries of readableEntries(log, signal, () => undefined)) {
-    for (const { type, payload } of entries) {
-      if (type !== ENTRY_TYPE.topicRecords) continue;
-      for (const part of partsOf(payload)) {
+    for (const entry of entries) {
+      for (const part of partsIn(entry)) {
         const partition = log.topics.partition(part);
         const { from, to } = offsetsOf(part.batch);
         if (partition !== undefined) found(partition, from, to);
@@ -81,9 +80,7 @@ export async function findUnreadable(log: Log, signal: AbortSignal): Promise<Unr
   const found: UnreadableBatch[] = [];
   if (log.topics.size === 0) return found;
   for await (const entries of readableEntries(log, signal, () => undefined)) {
-    const parts = entries.flatMap(({ type, payload }) =>
-      type === ENTRY_TYPE.topicRecords ? partsOf(payload) : [],
-    );
+    const parts = entries.flatMap(partsIn);
     for (const part of parts.filter(({ batch }) => isCompressed(batch))) {
       const partition = log.topics.partition(part);
       const { from, to } = offsetsOf(part.batch);

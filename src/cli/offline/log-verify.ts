@@ -22,6 +22,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
   const isWhole = damage.length === 0 && topicGaps.length === 0;
   const { lowestOffset, syncedOffset: nextOffset, sizeBytes, segmentCount, firstIndex } = log;
   const content = contentOf(log);
+  const openTransactions = log.topics.transactions.open.size;
   if (json) {
     const { tornBytes, stateLost } = log.recovery;
     const size = { segmentCount, sizeBytes, firstIndex, nextIndex: log.lastIndex + 1 };
@@ -34,6 +35,7 @@ export async function verify(context: Context, directory: string): Promise<numbe
       damage,
       topicGaps,
       ...(unreadable.length > 0 && { unreadable }),
+      ...(openTransactions > 0 && { openTransactions }),
       ...content,
     });
   } else {
@@ -56,6 +58,9 @@ export async function verify(context: Context, directory: string): Promise<numbe
     out.line(`entries: ${entries}, last term ${lastTerm}, last index ${lastIndex}`);
     const all = `${counted(partitions, "partition")}, ${counted(records, "record")}`;
     out.line(`topics: ${topics} including default, with ${all}${of}`);
+    if (openTransactions > 0) {
+      out.line(`open transactions: ${openTransactions}; reads of their partitions end before them`);
+    }
     // Scripts take the last line for the verdict, and parse it.
     out.line(`${isWhole ? "whole" : "DAMAGED"}: ${extent}${where}`);
   }

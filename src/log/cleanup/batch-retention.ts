@@ -126,7 +126,7 @@ export class BatchRetention {
   }
 
   #isDue(partition: Partition, rule: Rule): boolean {
-    if (partition.lowestOffset === partition.nextOffset) return false;
+    if (partition.lowestOffset === partition.stableOffset) return false;
     const front = this.#frontOf(partition);
     if (this.#passes < (front.pausedUntil ?? 0)) return false;
     if (isTooLarge(partition, front, rule)) return true;
@@ -165,14 +165,14 @@ export class BatchRetention {
     pass: Pass,
   ): Promise<Removal | undefined> {
     const { old, retentionBytes } = rule;
-    const { topicId, nextOffset, appendedBytes } = partition;
+    const { topicId, nextOffset, stableOffset, appendedBytes } = partition;
     const isExact = front.removedBytes !== undefined;
     const bytesBefore = front.removedBytes ?? partition.removedBytes;
     let removed: Passed = { offset: front.lowestOffset, bytes: 0 };
     let passed = isTooLarge(partition, front, rule) ? removed : (front.doubtful ?? removed);
     let first: Front["first"];
     try {
-      walk: for await (const batches of this.#read(partition, passed.offset, nextOffset, pass)) {
+      walk: for await (const batches of this.#read(partition, passed.offset, stableOffset, pass)) {
         for (const { appendedAt, formerBytes, to } of batches) {
           const keptBytes = appendedBytes - bytesBefore - passed.bytes - formerBytes;
           const isExcess = isExact && retentionBytes >= 0 && keptBytes >= retentionBytes;

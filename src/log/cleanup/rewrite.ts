@@ -1,7 +1,7 @@
 import { concatBytes } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import type { Disk } from "../disk/disk.ts";
-import { isEmptied, packRun, runBytes, withoutRemoved } from "../format/emptied-entries.ts";
+import { isForRun, packRun, runBytes, withoutRemoved } from "../format/emptied-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
 import { frameBytes, writeEntry, withPayload } from "../format/entry.ts";
 import * as limits from "../limits.ts";
@@ -89,7 +89,7 @@ class EntryWriter {
       // `flush` reports its error.
       frame.catch(() => undefined);
       this.#frames.push(frame);
-    } else if (!isEmptied(entry) || bytes > limits.emptiedRunBytesMax) {
+    } else if (!isForRun(entry, this.#run.length > 0) || bytes > limits.emptiedRunBytesMax) {
       this.#endRun();
       this.#frames.push(frameOf(entry));
     } else {

@@ -105,7 +105,8 @@ export class TopicRetention {
 
   /**
    * The records of topics that are too old, or too many, by the settings of each topic: those in
-   * whole segments, and all records of a partition whose last one is too old.
+   * whole segments, and all records of a partition whose last one is too old. Retention never passes
+   * the stable offset.
    */
   async planRemovals({ agesMs, olderThan }: TopicAges): Promise<Removal[]> {
     const all = this.#segments.all.filter((segment) => this.#isCommittedBefore(segment));
@@ -138,7 +139,8 @@ export class TopicRetention {
       for (const partition of topic.partitions) {
         if (partition.lowestOffset === partition.nextOffset) continue;
         const { lastAppendedAt } = partition;
-        if (old !== undefined && lastAppendedAt >= old.from && lastAppendedAt < old.to) {
+        const isOld = old !== undefined && lastAppendedAt >= old.from && lastAppendedAt < old.to;
+        if (isOld && partition.stableOffset === partition.nextOffset) {
           removals.push(removalOfAll(partition));
           if (removals.length === REMOVALS_MAX) return removals;
           continue;
@@ -156,6 +158,11 @@ export class TopicRetention {
         }
         const row = states.get(segment)?.find(partition);
         if (row === undefined || row.nextOffset <= partition.lowestOffset) continue;
+        // Readers could not get these records yet. The next pass looks again.
+        if (row.nextOffset > partition.stableOffset) {
+          isComplete = false;
+          continue;
+        }
         // The search has read unverified rows.
         const left = partition.appendedBytes - row.appendedBytes;
         if (largeEnd > oldEnd && left < retentionBytes) continue;

@@ -56,7 +56,9 @@ export async function planTotalCut(
   committed: CommittedTopics,
   rule: TotalRule,
 ): Promise<TotalCut | undefined> {
-  const segment = segments[firstKept(segments, rule, committed.index) ?? -1];
+  // An open transaction keeps its segments, so that no cut passes a stable offset.
+  const open = committed.table.transactions.oldestOpenIndex ?? Infinity;
+  const segment = segments[firstKept(segments, rule, Math.min(committed.index, open - 1)) ?? -1];
   if (segment === undefined) return undefined;
   const { firstIndex: index, nextOffset: offset, appendedAt } = segment.head;
   const before = await segment.topicsBefore();

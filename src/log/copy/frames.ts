@@ -1,7 +1,7 @@
 /** Entries as consecutive frames without fences, for copies of a log outside its directory. */
 import { concatBytes, ENTRY_TYPE } from "../../base/index.ts";
 import type { Entry, ProglogError } from "../../base/index.ts";
-import { isEmptied, packRun, runBytes, unpackRun } from "../format/emptied-entries.ts";
+import { isForRun, packRun, runBytes, unpackRun } from "../format/emptied-entries.ts";
 import {
   BAD_FRAME,
   claimedFrameBytes,
@@ -48,7 +48,7 @@ function endOfRun(entries: readonly Entry[], from: number): number {
   let end = from;
   for (let entry = entries[end]; entry?.term === term; entry = entries[++end]) {
     bytes += runBytes(entry);
-    if (bytes > limits.emptiedRunBytesWanted || !isEmptied(entry)) break;
+    if (bytes > limits.emptiedRunBytesWanted || !isForRun(entry, end > from)) break;
   }
   return end;
 }

@@ -12,7 +12,7 @@ import {
 import type { Entry, EntryType } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { withPayload } from "./entry.ts";
-import { DEFAULT_PARTITION, encodeParts, offsetsOf, partsOf } from "./topic-entry.ts";
+import { DEFAULT_PARTITION, offsetsOf, partsIn, payloadWithParts } from "./topic-entry.ts";
 import type { PartitionId } from "./topic-entry.ts";
 
 /** Whether all records of a partition below an offset are removed for good. */
@@ -29,21 +29,25 @@ export function withoutRemoved(entry: Entry, isRemoved: IsRemoved): Entry {
     const goes = !isEmptiedBatch(payload) && isRemoved(DEFAULT_PARTITION, baseOffset + recordCount);
     return goes ? withPayload(entry, emptyBatch(payload)) : entry;
   }
-  if (type !== ENTRY_TYPE.topicRecords) return entry;
-  const parts = partsOf(payload);
+  const parts = partsIn(entry);
   const left = parts.map((part) => {
     const goes = !isEmptiedBatch(part.batch) && isRemoved(part, offsetsOf(part.batch).to);
     const { topicId, partition, batch, formerBytes } = part;
     return goes ? { topicId, partition, batch: emptyBatch(batch, formerBytes), formerBytes } : part;
   });
   const isSame = left.every((part, i) => part === parts[i]);
-  return isSame ? entry : withPayload(entry, encodeParts(left));
+  return isSame ? entry : withPayload(entry, payloadWithParts(entry, left));
 }
 
-/** Whether an entry had records, and all of them are removed. */
-export function isEmptied({ type, payload }: Entry): boolean {
-  if (type === ENTRY_TYPE.records) return isEmptiedBatch(payload);
-  return type === ENTRY_TYPE.topicRecords && partsOf(payload).every((p) => isEmptiedBatch(p.batch));
+/**
+ * Whether an entry belongs into a run: it had records, and all of them are removed. The steps of
+ * transactions continue a run, because they stand between such entries, but do not begin one.
+ */
+export function isForRun(entry: Entry, isInRun: boolean): boolean {
+  if (entry.type === ENTRY_TYPE.records) return isEmptiedBatch(entry.payload);
+  const parts = partsIn(entry);
+  if (parts.length === 0) return isInRun && entry.type === ENTRY_TYPE.transaction;
+  return parts.every(({ batch }) => isEmptiedBatch(batch));
 }
 
 /** Before each payload: its length u32 · appended at u64 · record count u32 · type u8. */

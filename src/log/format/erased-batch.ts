@@ -10,6 +10,7 @@ import {
   batchEndOffset,
   concatBytes,
   isCompressed,
+  isMarkerBatch,
   ProglogError,
   putVarint,
   replaceRecords,
@@ -49,7 +50,7 @@ const largeResults = new Map<string, Uint8Array | undefined>();
 
 /**
  * The batch without the content of the records in `ranges`, which are sorted and do not touch; the
- * same array if they have none. Each of them keeps its offset and time, and has neither key nor value
+ * same array if they have none. A marker stays, because clients parse its key. Each of them keeps its offset and time, and has neither key nor value
  * nor headers. It therefore never becomes larger, so that a batch without compression does not
  * either. Compressed batches are compressed again, always with gzip, which every client supports.
  *
@@ -61,10 +62,16 @@ export async function eraseRecords(
   batch: Uint8Array,
   ranges: readonly OffsetRange[],
 ): Promise<Uint8Array> {
+  if (!hasContent(batch)) return batch;
   if (isCompressed(batch)) return (await eraseCompressed(batch, ranges)) ?? batch;
   const pieces = await piecesWithout(batch, batch.subarray(BATCH_OVERHEAD_BYTES), ranges);
   if (pieces === undefined) return batch;
   return replaceRecords(batch, concatBytes(pieces), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
+}
+
+/** Whether a batch has records of a client. Emptied batches and gap batches are only a header. */
+export function hasContent(batch: Uint8Array): boolean {
+  return batch.length > BATCH_OVERHEAD_BYTES && !isMarkerBatch(batch);
 }
 
 /** Undefined if there is nothing to erase. */

@@ -6,9 +6,16 @@
  *
  * An entry states the results of the leader's decision, so that no rule is a part of the format.
  */
-import { concatBytes, FieldReader, FieldWriter, ProglogError, putU32 } from "../../base/index.ts";
-import type { ProducerIdentity, TransactionResult } from "../../base/index.ts";
-import { encodeParts, transactionHeadBytes } from "./topic-entry.ts";
+import {
+  batchBaseOffset,
+  concatBytes,
+  FieldReader,
+  FieldWriter,
+  ProglogError,
+  putU32,
+} from "../../base/index.ts";
+import type { Entry, ProducerIdentity, TransactionResult } from "../../base/index.ts";
+import { encodeParts, partsIn, transactionHeadBytes } from "./topic-entry.ts";
 import type { PartitionId, TopicPart } from "./topic-entry.ts";
 
 /** As a producer id in `init` and in `next`: the index of this entry. */
@@ -58,7 +65,7 @@ export interface TransactionEnd {
   readonly next: ProducerIdentity;
   /** `previous` of the row from now on. */
   readonly previous?: ProducerIdentity | undefined;
-  /** For an abort: the partitions with records. Each has a marker among the parts. */
+  /** For an abort: the partitions with records. Their markers are among the parts, in this order. */
   readonly aborted: readonly FirstOffset[];
 }
 
@@ -145,6 +152,33 @@ export function decodeTransaction(payload: Uint8Array): TransactionChange {
       return { kind, producer, result, next, previous, aborted };
     }
   }
+}
+
+/** The batches of a producer from the offset `from` up to its marker at `to` are aborted. */
+export interface AbortedRange extends PartitionId {
+  readonly producerId: number;
+  readonly from: number;
+  readonly to: number;
+}
+
+const KIND_AT = 4;
+const FLAGS_AT = 5;
+
+/** What an entry of type `transaction` aborts, also after the records of its markers were removed. */
+export function abortedIn(entry: Pick<Entry, "type" | "payload">): AbortedRange[] {
+  const { payload } = entry;
+  const isEnd = KINDS[payload[KIND_AT] ?? 0] === "end";
+  if (!isEnd || ((payload[FLAGS_AT] ?? 0) & FLAGS.commit) !== 0) return [];
+  const { producer, aborted } = decodeTransaction(payload) as TransactionEnd;
+  const ranges: AbortedRange[] = [];
+  for (const { topicId, partition, batch } of partsIn(entry)) {
+    const next = aborted[ranges.length];
+    if (next?.topicId !== topicId || next.partition !== partition) continue;
+    const to = batchBaseOffset(batch);
+    ranges.push({ topicId, partition, producerId: producer.id, from: next.firstOffset, to });
+  }
+  if (ranges.length < aborted.length) throw malformed("lacks a marker");
+  return ranges;
 }
 
 function readRest<T>(reader: FieldReader, read: () => T): T[] {

@@ -1,7 +1,15 @@
-import { DEFAULT_TOPIC_ID, Deque, ENTRY_TYPE, isEmptiedBatch } from "../../base/index.ts";
-import type { Entry } from "../../base/index.ts";
-import { DEFAULT_PARTITION, offsetsOf, partsOf } from "../format/topic-entry.ts";
+import {
+  batchProducerId,
+  DEFAULT_TOPIC_ID,
+  Deque,
+  ENTRY_TYPE,
+  isEmptiedBatch,
+} from "../../base/index.ts";
+import type { Entry, Isolation } from "../../base/index.ts";
+import { DEFAULT_PARTITION, offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
+import type { AbortedRange } from "../format/transaction-entry.ts";
+import { visibleBatch } from "./transaction-filter.ts";
 
 interface CachedBatch {
   /** The index of its entry. */
@@ -11,6 +19,8 @@ interface CachedBatch {
   readonly to: number;
   readonly batch: Uint8Array;
   readonly partition: CachedPartition;
+  /** Set when the abort of its transaction is committed. */
+  isAborted: boolean;
 }
 
 interface CachedPartition extends PartitionId {
@@ -38,25 +48,45 @@ export class TailCache {
   add(entry: Entry): void {
     const { type, index, baseOffset: from, recordCount, payload } = entry;
     if (type === ENTRY_TYPE.records) {
-      this.#add({ index, from, to: from + recordCount, batch: payload, partition: this.#default });
-    } else if (type === ENTRY_TYPE.topicRecords) {
-      for (const part of partsOf(payload)) {
+      const to = from + recordCount;
+      this.#add({ index, from, to, batch: payload, partition: this.#default, isAborted: false });
+    } else {
+      for (const part of partsIn(entry)) {
         const { batch } = part;
         const { from, to } = offsetsOf(batch);
-        this.#add({ index, from, to, batch, partition: this.#partitionFor(part) });
+        this.#add({
+          index,
+          from,
+          to,
+          batch,
+          partition: this.#partitionFor(part),
+          isAborted: false,
+        });
       }
+    }
+  }
+
+  abort(range: AbortedRange): void {
+    const cached = this.#partition(range)?.batches;
+    if (cached === undefined) return;
+    for (let at = countUpTo(cached, range.from - 1); at < cached.length; at++) {
+      const each = cached.at(at) as CachedBatch;
+      if (each.from >= range.to) return;
+      if (batchProducerId(each.batch) === range.producerId) each.isAborted = true;
     }
   }
 
   /**
    * Batches with records in `[offset, limitOffset)`, about `bytesMax` bytes but at least one;
-   * undefined if the first one is not in memory.
+   * undefined if the first one is not in memory. Unless `isolation` is `uncommitted`, `limitOffset` must
+   * not be above the stable offset.
    */
   read(
     offset: number,
     limitOffset: number,
     bytesMax: number,
     id: PartitionId = DEFAULT_PARTITION,
+    isolation?: Isolation,
   ): Uint8Array[] | undefined {
     const cached = this.#partition(id)?.batches;
     let at = cached && find(cached, offset);
@@ -65,12 +95,12 @@ export class TailCache {
     let bytes = 0;
     let next = offset;
     for (; at < cached.length; at++) {
-      const { from, to, batch } = cached.at(at) as CachedBatch;
+      const { from, to, batch, isAborted } = cached.at(at) as CachedBatch;
       // Batches whose records are removed are not here.
       if (from >= limitOffset || from > next) break;
       next = to;
       if (batches.length > 0 && bytes + batch.length > bytesMax) break;
-      batches.push(batch);
+      batches.push(visibleBatch(batch, isAborted, isolation));
       bytes += batch.length;
     }
     return batches;
@@ -138,6 +168,13 @@ export class TailCache {
 
 /** The place of the batch with the record at `offset`. */
 function find(batches: Deque<CachedBatch>, offset: number): number | undefined {
+  const at = countUpTo(batches, offset) - 1;
+  const found = batches.at(at);
+  return found === undefined || offset >= found.to ? undefined : at;
+}
+
+/** The number of batches that begin at or below an offset. */
+function countUpTo(batches: Deque<CachedBatch>, offset: number): number {
   let low = 0;
   let high = batches.length;
   while (low < high) {
@@ -145,6 +182,5 @@ function find(batches: Deque<CachedBatch>, offset: number): number | undefined {
     if ((batches.at(middle) as CachedBatch).from <= offset) low = middle + 1;
     else high = middle;
   }
-  const found = batches.at(low - 1);
-  return found === undefined || offset >= found.to ? undefined : low - 1;
+  return low;
 }

@@ -1,25 +1,27 @@
 import {
   ENTRY_TYPE,
   isEmptiedBatch,
+  isTransactionalBatch,
   offsetOutOfRange,
   ProglogError,
   unknownTopic,
 } from "../../base/index.ts";
+import type { Entry } from "../../base/index.ts";
 import { FileWindow } from "../disk/file-window.ts";
 import {
   BAD_FRAME,
   claimedFrameBytes,
   ENTRY_HEADER_BYTES,
-  frameAppendedAt,
   frameIsIntact,
   frameType,
   readEntry,
 } from "../format/entry.ts";
 import {
   formerPartBytes,
+  hasParts,
   offsetsOf,
   PART_HEAD_BYTES,
-  partsOf,
+  partsIn,
   readPartHead,
 } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -29,11 +31,13 @@ import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { withoutErased } from "../topics/erasures.ts";
-import type { Partition, TopicRow } from "../topics/topic-table.ts";
+import type { Partition, TopicRow, TopicTable } from "../topics/topic-table.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
 import { readTwice } from "./reader.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
 import type { TailCache } from "./tail-cache.ts";
+import { isUntracked, TransactionFilter } from "./transaction-filter.ts";
+import type { PlacedBatch } from "./transaction-filter.ts";
 
 /** Rows of the index that are read and followed at once. */
 const ROWS_MAX = 128;
@@ -46,11 +50,8 @@ const RUNS_MAX = 8;
 /** After this many segments without a batch, a binary search for the next one is cheaper. */
 const EMPTY_SEGMENTS_MAX = 8;
 
-export interface FoundBatch {
-  readonly from: number;
-  readonly to: number;
+export interface FoundBatch extends PlacedBatch {
   readonly appendedAt: number;
-  readonly batch: Uint8Array;
   /** Its size when it was appended. */
   readonly formerBytes: number;
 }
@@ -88,6 +89,23 @@ export class TopicReader {
     if (first !== undefined) await this.#readSegment(first, id, found);
     if (first !== undefined && found.wantsMore) await this.#readAfter(first, id, found);
     return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
+  }
+
+  /** The same as a reader with `options.isolation` gets them. `table` has the committed topics. */
+  async readVisible(
+    id: PartitionId,
+    offset: number,
+    options: ReadBatchesOptions,
+    table: TopicTable,
+  ): Promise<Uint8Array[]> {
+    const found = await this.read(id, offset, options);
+    const { isolation } = options;
+    if (isolation === "uncommitted" || !found.some(({ batch }) => isTransactionalBatch(batch))) {
+      return found.map(({ batch }) => batch);
+    }
+    const read = this.read.bind(this, id);
+    const filter = new TransactionFilter(id, { segments: this.#segments, table, read });
+    return filter.apply(found, isolation);
   }
 
   /** Continues in later segments. While each has only a few batches, several are read at once. */
@@ -350,21 +368,21 @@ async function scanWhole(segment: Segment, id: PartitionId, found: Found): Promi
   const { life } = segment;
   const isKnown = segment.damage.length > 0;
   const { damage } = await segment.scan({
-    onEntry: ({ type, appendedAt, payload }) => {
-      if (type !== ENTRY_TYPE.topicRecords) return false;
-      const isDone = !batchesIn(payload, id, appendedAt).every((batch) => found.take(batch));
+    onEntry: (entry) => {
+      const isDone = !batchesIn(entry, id).every((batch) => found.take(batch));
       return isDone && isKnown;
     },
   });
   if (!isKnown && damage.length > 0 && life === segment.life) segment.noteDamage(damage);
 }
 
-function batchesIn(payload: Uint8Array, id: PartitionId, appendedAt: number): FoundBatch[] {
-  return partsOf(payload)
+function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
+  const { index, appendedAt } = entry;
+  return partsIn(entry)
     .filter(({ topicId, partition }) => topicId === id.topicId && partition === id.partition)
     .map((part) => {
       const { from, to } = offsetsOf(part.batch);
-      return { from, to, appendedAt, batch: part.batch, formerBytes: formerPartBytes(part) };
+      return { from, to, index, appendedAt, batch: part.batch, formerBytes: formerPartBytes(part) };
     });
 }
 
@@ -392,7 +410,8 @@ const HEAD_BYTES = ENTRY_HEADER_BYTES + PART_HEAD_BYTES;
  * it can be a thousand times as large as the wanted one. If the claim is wrong, a batch is missing.
  */
 function isForOthers(bytes: Uint8Array, at: number, total: number, id: PartitionId): boolean {
-  if (frameType(bytes, at) !== ENTRY_TYPE.topicRecords) return true;
+  const type = frameType(bytes, at);
+  if (type !== ENTRY_TYPE.topicRecords) return !hasParts(type);
   const { topicId, partition, batchBytes } = readPartHead(bytes, at + ENTRY_HEADER_BYTES);
   const isOnly = total === HEAD_BYTES + batchBytes;
   return isOnly && (topicId !== id.topicId || partition !== id.partition);
@@ -437,9 +456,8 @@ function readRun(
         if (!isWhole || !frameIsIntact(window.bytes, at, total))
           return { batches, isDamaged: true };
         position += total;
-        if (frameType(window.bytes, at) !== ENTRY_TYPE.topicRecords) continue;
-        const { payload } = readEntry(window.bytes, at, total);
-        batches.push(...batchesIn(payload, id, frameAppendedAt(window.bytes, at)));
+        if (!hasParts(frameType(window.bytes, at))) continue;
+        batches.push(...batchesIn(readEntry(window.bytes, at, total), id));
       }
     }
     return { batches, isDamaged: false };
@@ -504,21 +522,37 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     return Math.max(this.#state.stableOffset, this.lowestOffset);
   }
 
-  readCached(
-    offset: number,
-    { maxBytes, limitOffset }: ReadBatchesOptions,
-  ): Uint8Array[] | undefined {
+  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
+    const { table } = this.#topics;
     // A partition that is not committed yet has no removed records.
-    if (offset < (this.#topics.table.partition(this)?.lowestOffset ?? 0)) return undefined;
-    return this.#tail.read(offset, limitOffset, maxBytes, this);
+    if (offset < (table.partition(this)?.lowestOffset ?? 0)) return undefined;
+    const { maxBytes, limitOffset, isolation } = this.#belowOpen(options);
+    if (offset >= limitOffset) return [];
+    const batches = this.#tail.read(offset, limitOffset, maxBytes, this, isolation);
+    if (!table.isIncomplete || isolation === "uncommitted") return batches;
+    return batches?.some((batch) => isUntracked(batch, table)) === true ? undefined : batches;
   }
 
   async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     if (offset >= options.limitOffset) return [];
     const cached = this.readCached(offset, options);
     if (cached !== undefined) return cached;
-    const batches = (await this.#read(offset, options)).map(({ batch }) => batch);
-    return withoutErased(this, batches, this.#topics.table.erasures);
+    const { table } = this.#topics;
+    const stable = this.#belowOpen(options);
+    const batches = await readTwice(
+      offset,
+      () => this.lowestOffset,
+      () => this.#reader.readVisible(this, offset, stable, table),
+    );
+    return withoutErased(this, batches, table.erasures);
+  }
+
+  /** The options with a limit that is not above the first record of an open transaction. */
+  #belowOpen(options: ReadBatchesOptions): ReadBatchesOptions {
+    const { maxBytes, limitOffset, isolation } = options;
+    if (isolation === "uncommitted") return options;
+    const first = this.#topics.table.transactions.firstOpenOffset(this) ?? limitOffset;
+    return first >= limitOffset ? options : { maxBytes, limitOffset: first, isolation };
   }
 
   /**

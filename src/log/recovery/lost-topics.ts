@@ -7,8 +7,9 @@ import {
   frameIndex,
   frameRecordCount,
   frameType,
+  readFrame,
 } from "../format/entry.ts";
-import { offsetsOf, partsOf } from "../format/topic-entry.ts";
+import { offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { LostEnd } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { DamagedRange } from "../segment/scan.ts";
@@ -60,10 +61,8 @@ async function endsIn(segment: Segment, range: DamagedRange): Promise<LostEnd[] 
       if (!isPossible) return undefined;
       index += 1;
     }
-    if (type === ENTRY_TYPE.topicRecords) {
-      for (const part of partsOf(bytes.subarray(at + ENTRY_HEADER_BYTES, at + total))) {
-        ends.push({ ...part, nextOffset: checkedEnd(part.batch) });
-      }
+    for (const part of partsIn(readFrame(bytes, at, total))) {
+      ends.push({ ...part, nextOffset: checkedEnd(part.batch) });
     }
     at += total;
   }

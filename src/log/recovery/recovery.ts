@@ -442,6 +442,7 @@ async function openUnclean(
       return undefined;
     },
   });
+  indexes.parts?.aborted.noteDamage(result.damage);
   await skipLostTopics(segment, result.damage, options.state);
   if (result.unreadableTail !== undefined) await loseTail(result.unreadableTail);
   await settle(file, result, side.salt);

@@ -3,7 +3,6 @@ import { crc32 } from "node:zlib";
 import {
   assert,
   concatBytes,
-  ENTRY_TYPE,
   getU32,
   getU64,
   isEmptiedBatch,
@@ -12,9 +11,10 @@ import {
 } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import type { DiskFile } from "../disk/disk.ts";
-import { offsetsOf, partsOf } from "../format/topic-entry.ts";
+import { hasParts, offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
+import { ABORTED_ROW_BYTES, AbortedRanges } from "./aborted-ranges.ts";
 
 /** Where the batches of a partition are in a segment, from an offset on. */
 export interface PartRow {
@@ -48,6 +48,11 @@ export class PartsIndex {
   /** The last row of partition 0 of each topic, and of the other partitions. */
   readonly #last = new Map<number, number>();
   readonly #lastOfOthers = new Map<number, Map<number, number>>();
+  #aborted = new AbortedRanges();
+
+  get aborted(): AbortedRanges {
+    return this.#aborted;
+  }
 
   get isEmpty(): boolean {
     return this.#rows === 0;
@@ -55,13 +60,15 @@ export class PartsIndex {
 
   get memoryBytes(): number {
     const partitions = this.#last.size + this.#lastOfOthers.size;
-    return this.#offset.length * ROW_MEMORY_BYTES + partitions * PARTITION_MEMORY_BYTES;
+    const rowBytes = this.#offset.length * ROW_MEMORY_BYTES;
+    return rowBytes + partitions * PARTITION_MEMORY_BYTES + this.#aborted.memoryBytes;
   }
 
   /** Adds an entry at its position. Entries must be added in order. */
   note(entry: Entry, position: number): void {
-    if (entry.type !== ENTRY_TYPE.topicRecords) return;
-    for (const part of partsOf(entry.payload)) {
+    if (!hasParts(entry.type)) return;
+    this.#aborted.note(entry, position);
+    for (const part of partsIn(entry)) {
       if (isEmptiedBatch(part.batch)) continue;
       this.#add(part, offsetsOf(part.batch).from, position);
     }
@@ -79,6 +86,7 @@ export class PartsIndex {
 
   /** Removes all rows from a position. */
   cut(position: number): void {
+    this.#aborted.cut(position);
     while (this.#rows > 0 && (this.#position[this.#rows - 1] as number) >= position) {
       this.#rows -= 1;
       this.#setLast(this.#idOf(this.#rows), this.#before[this.#rows] as number);
@@ -146,12 +154,13 @@ export class PartsIndex {
 
   /**
    * Writes the `.parts` file of a segment with `segmentBytes`, a few pages at a time. It consists of
-   * pages of 4 KiB, then a directory with the first key of each page, then a trailer:
+   * pages of 4 KiB, the aborted ranges, a directory with the first key of each page, and a trailer:
    *
    *     row      topic id u64 · offset u64 · partition u32 · position u32, sorted by topic id,
    *              partition and offset
    *     page     170 rows, of which the last page may have fewer · rows u32 · 0 u64 · CRC-32 u32
-   *     trailer  length of the segment u64 · CRC-32 u32 of the directory and that length
+   *     trailer  only with aborted ranges: their number u64 · their CRC-32 u32. Then always: length of
+   *              the segment u64 · CRC-32 u32 of the directory and the trailer before it
    */
   async write(file: Pick<DiskFile, "write">, segmentBytes: number): Promise<void> {
     const firstRows: Uint8Array[] = [];
@@ -169,8 +178,16 @@ export class PartsIndex {
       if (pages.length === PAGES_PER_WRITE) await writePages();
     }
     await writePages();
-    const directory = concatBytes([...firstRows, new Uint8Array(TRAILER_BYTES)]);
+    const aborted = this.#aborted.encode();
+    const trailerBytes = TRAILER_BYTES + (aborted.length > 0 ? ABORTED_TRAILER_BYTES : 0);
+    const directory = concatBytes([...firstRows, new Uint8Array(trailerBytes)]);
     const end = directory.length - TRAILER_BYTES;
+    if (aborted.length > 0) {
+      putU64(directory, end - ABORTED_TRAILER_BYTES, aborted.length / ABORTED_ROW_BYTES);
+      putU32(directory, end - 4, crc32(aborted));
+      await file.write(aborted, position);
+      position += aborted.length;
+    }
     putU64(directory, end, segmentBytes);
     putU32(directory, end + 8, crc32(directory.subarray(0, end + 8)));
     await file.write(directory, position);
@@ -218,8 +235,10 @@ export class PartsIndex {
   static async load(file: DiskFile, segmentBytes: number): Promise<PartsIndex | undefined> {
     const parts = await PartsFile.open(file, segmentBytes);
     const rows = await parts?.allRows(file);
-    if (rows === undefined) return undefined;
+    const aborted = await parts?.aborted(file);
+    if (rows === undefined || aborted === undefined) return undefined;
     const index = new PartsIndex();
+    index.#aborted = aborted;
     for (const [i, row] of rowsByPosition(rows).entries()) {
       if (i % ROWS_PER_TURN === ROWS_PER_TURN - 1) await nextTurn();
       const at = row * ROW_BYTES;
@@ -291,6 +310,7 @@ const PAGE_BYTES = 4096;
 const ROW_BYTES = 24;
 const PAGE_ROWS = 170;
 const TRAILER_BYTES = 12;
+const ABORTED_TRAILER_BYTES = 12;
 /** Pages that are encoded in one turn of the event loop, or read at once. */
 const PAGES_PER_WRITE = 16;
 /** Rows that are added to an index in one turn of the event loop. */
@@ -312,7 +332,7 @@ function rowsIn(page: Uint8Array): number {
   return getU32(page, ROWS_AT);
 }
 
-type Readable = Pick<DiskFile, "read" | "size">;
+export type Readable = Pick<DiskFile, "read" | "size">;
 
 /** Reads a file of less than `PAGES_PER_WRITE` pages at once. Returns a larger one as it is. */
 export async function inMemoryIfSmall(file: Readable): Promise<Readable> {
@@ -329,25 +349,59 @@ export async function inMemoryIfSmall(file: Readable): Promise<Readable> {
 export class PartsFile {
   readonly #directory: Uint8Array;
   readonly pages: number;
+  readonly #abortedRows: number;
+  #aborted: AbortedRanges | undefined;
 
-  private constructor(directory: Uint8Array, pages: number) {
+  private constructor(directory: Uint8Array, pages: number, abortedRows: number) {
     this.#directory = directory;
     this.pages = pages;
+    this.#abortedRows = abortedRows;
   }
 
   /** Returns undefined if the file is damaged or belongs to a segment of another length. */
   static async open(file: Readable, segmentBytes: number): Promise<PartsFile | undefined> {
-    const pages = ((await file.size()) - TRAILER_BYTES) / (PAGE_BYTES + ROW_BYTES);
+    const size = await file.size();
+    // All other parts have multiples of 8 bytes, so the size shows which trailer the file has.
+    const hasAborted = size % 8 === 0 && size > TRAILER_BYTES + ABORTED_TRAILER_BYTES;
+    const trailerBytes = TRAILER_BYTES + (hasAborted ? ABORTED_TRAILER_BYTES : 0);
+    const count = new Uint8Array(8);
+    if (hasAborted) await file.read(count, size - trailerBytes);
+    const abortedRows = getU64(count, 0);
+    const pageBytes = size - trailerBytes - abortedRows * ABORTED_ROW_BYTES;
+    const pages = pageBytes / (PAGE_BYTES + ROW_BYTES);
     if (!Number.isSafeInteger(pages) || pages < 0) return undefined;
-    const bytes = new Uint8Array(pages * ROW_BYTES + TRAILER_BYTES);
-    if ((await file.read(bytes, pages * PAGE_BYTES)) !== bytes.length) return undefined;
+    const bytes = new Uint8Array(pages * ROW_BYTES + trailerBytes);
+    if ((await file.read(bytes, size - bytes.length)) !== bytes.length) return undefined;
     const end = bytes.length - TRAILER_BYTES;
     if (getU32(bytes, end + 8) !== crc32(bytes.subarray(0, end + 8))) return undefined;
-    return getU64(bytes, end) === segmentBytes ? new PartsFile(bytes, pages) : undefined;
+    if (getU64(bytes, end) !== segmentBytes) return undefined;
+    return new PartsFile(bytes, pages, abortedRows);
   }
 
   get memoryBytes(): number {
-    return this.#directory.length;
+    return this.#directory.length + (this.#aborted?.memoryBytes ?? 0);
+  }
+
+  /** The aborted ranges, if `aborted` has read them. */
+  get loadedAborted(): AbortedRanges | undefined {
+    return this.#aborted;
+  }
+
+  /** Reads the aborted ranges, and keeps them; undefined if they are damaged. */
+  async aborted(file: Readable): Promise<AbortedRanges | undefined> {
+    const ranges = new AbortedRanges();
+    let checksum = 0;
+    for (let row = 0; row < this.#abortedRows; row += ROWS_PER_TURN) {
+      const rows = Math.min(ROWS_PER_TURN, this.#abortedRows - row);
+      const bytes = new Uint8Array(rows * ABORTED_ROW_BYTES);
+      const position = this.pages * PAGE_BYTES + row * ABORTED_ROW_BYTES;
+      if ((await file.read(bytes, position)) !== bytes.length) return undefined;
+      checksum = crc32(bytes, checksum);
+      ranges.addEncoded(bytes);
+    }
+    const checksumAt = this.#directory.length - TRAILER_BYTES - 4;
+    if (ranges.rows > 0 && checksum !== getU32(this.#directory, checksumAt)) return undefined;
+    return (this.#aborted = ranges);
   }
 
   /** A page with a verified checksum; undefined if it is damaged. */

@@ -10,10 +10,12 @@ import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { topicsIn } from "../topics/log-state.ts";
+import { oldestOpenIn } from "../topics/topic-table.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
+import type { AbortedRanges } from "./aborted-ranges.ts";
 import { Indexes } from "./indexes.ts";
 import { inMemoryIfSmall, PartsFile, PartsIndex } from "./parts-index.ts";
-import type { PartRow } from "./parts-index.ts";
+import type { PartRow, Readable } from "./parts-index.ts";
 import { ReadGate } from "./read-gate.ts";
 import { cursorAfter, scanSegment } from "./scan.ts";
 import type { Cursor, DamagedRange, ScanOptions, ScanResult } from "./scan.ts";
@@ -63,6 +65,7 @@ export class Segment {
   #partsFile: PartsFile | undefined;
   /** Incremented when the `.parts` file is replaced or deleted. */
   #partsLife = 0;
+  #oldestOpenIndex: number | undefined;
   #damage: readonly DamagedRange[] = [];
   readonly #gate = new ReadGate();
   #life = 0;
@@ -217,6 +220,7 @@ export class Segment {
       position = result.endPosition;
       cursor = result.cursor;
     } while (life === this.#life && position < this.#sizeBytes && cursor.index < this.#end.index);
+    indexes.parts?.aborted.noteDamage(damage);
     return { indexes, damage };
   }
 
@@ -284,10 +288,7 @@ export class Segment {
    */
   async partRows(id: PartitionId, offset: number, count: number): Promise<PartRow[]> {
     const rows = await this.indexedPartRows(id, offset, count);
-    if (rows !== undefined) return rows;
-    const rebuilt = (await this.rebuildIndexes()).parts as PartsIndex;
-    await this.#writeParts(rebuilt, TOPICS_LEVEL);
-    return rebuilt.rowsFrom(id, offset, count);
+    return rows ?? (await this.#rebuildParts()).rowsFrom(id, offset, count);
   }
 
   /** The same, but undefined if the index would have to be rebuilt. */
@@ -298,22 +299,48 @@ export class Segment {
   ): Promise<PartRow[] | undefined> {
     const inMemory = this.#indexes?.parts;
     if (inMemory !== undefined) return inMemory.rowsFrom(id, offset, count);
-    return this.#rowsInFile(id, offset, count).catch(() => undefined);
+    return this.#inPartsFile((parts, file) => parts.rowsFrom(file, id, offset, count));
   }
 
-  async #rowsInFile(
-    id: PartitionId,
-    offset: number,
-    count: number,
-  ): Promise<PartRow[] | undefined> {
-    return this.#files.use(this.path("parts"), async (file) => {
+  /** The transactions that entries of this segment abort. */
+  async abortedRanges(): Promise<AbortedRanges> {
+    const known = this.#indexes?.parts?.aborted ?? this.#partsFile?.loadedAborted;
+    if (known !== undefined) return known;
+    const stored = await this.#inPartsFile((parts, file) => parts.aborted(file));
+    return stored ?? (await this.#rebuildParts()).aborted;
+  }
+
+  /**
+   * The first index of the oldest transaction that was open before this segment. It is infinite if
+   * there was none, and 0 if the `.side` file is damaged.
+   */
+  async oldestOpenIndex(): Promise<number> {
+    if (this.#oldestOpenIndex === undefined) {
+      const side = await this.readSide();
+      this.#oldestOpenIndex = side ? (oldestOpenIn(topicsIn(side.state)) ?? Infinity) : 0;
+    }
+    return this.#oldestOpenIndex;
+  }
+
+  async #rebuildParts(): Promise<PartsIndex> {
+    const rebuilt = (await this.rebuildIndexes()).parts as PartsIndex;
+    await this.#writeParts(rebuilt, TOPICS_LEVEL);
+    return rebuilt;
+  }
+
+  /** Undefined if the `.parts` file is missing or damaged. */
+  async #inPartsFile<T>(
+    read: (parts: PartsFile, file: Readable) => Promise<T | undefined>,
+  ): Promise<T | undefined> {
+    const reading = this.#files.use(this.path("parts"), async (file) => {
       const life = this.#partsLife;
       // For most files, one read then replaces three calls: for the size, the directory and a page.
       const source = this.#partsFile === undefined ? await inMemoryIfSmall(file) : file;
       const parts = this.#partsFile ?? (await PartsFile.open(source, this.#sizeBytes));
       if (life === this.#partsLife) this.#partsFile = parts;
-      return parts?.rowsFrom(source, id, offset, count);
+      return parts && read(parts, source);
     });
+    return reading.catch(() => undefined);
   }
 
   /**

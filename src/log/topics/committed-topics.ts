@@ -3,12 +3,16 @@ import type { Entry } from "../../base/index.ts";
 import {
   decodeRemovals,
   decodeTopicChange,
+  hasParts,
   offsetsOf,
   PART_HEAD_BYTES,
-  partsOf,
+  partsIn,
+  partsStart,
   readPartHead,
 } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
+import { abortedIn } from "../format/transaction-entry.ts";
+import type { AbortedRange } from "../format/transaction-entry.ts";
 import { TopicTable } from "./topic-table.ts";
 import type { Partition } from "./topic-table.ts";
 
@@ -29,6 +33,13 @@ export function changesTopicTable(entry: Entry): boolean {
   return isAboutTopics(entry) || entry.type === ENTRY_TYPE.logStart;
 }
 
+/** Batches in memory, which must follow what is committed. */
+export interface BatchCache {
+  /** Records are erased, or the table is replaced. */
+  clear(): void;
+  abort(range: AbortedRange): void;
+}
+
 /**
  * The topics as readers see them: after the last committed entry. Later entries wait here until they
  * are committed or truncated.
@@ -41,15 +52,14 @@ export class CommittedTopics {
   readonly #changed = new Set<() => void>();
   /** The end of the last batch without records, by partition, until the removal is committed. */
   readonly #emptied = new Map<string, number>();
-  readonly #onErased: () => void;
+  readonly #cache: BatchCache | undefined;
   /** The last index that the table includes. */
   #index = 0;
   #removals = 0;
   #erasures = 0;
 
-  /** `onErased` is called when records are erased, whose batches may be in a cache. */
-  constructor(onErased: () => void = () => undefined) {
-    this.#onErased = onErased;
+  constructor(cache?: BatchCache) {
+    this.#cache = cache;
   }
 
   get index(): number {
@@ -87,8 +97,10 @@ export class CommittedTopics {
       this.#pending.shift();
       if (this.#watchers.size > 0) this.#noteChange(next);
       this.table.apply(next);
-      if (next.type === ENTRY_TYPE.topicRecords) this.#noteEmptied(next);
+      if (hasParts(next.type)) this.#noteEmptied(next);
       else this.#removals += 1;
+      if (next.type === ENTRY_TYPE.transaction)
+        for (const range of abortedIn(next)) this.#cache?.abort(range);
       if (next.type === ENTRY_TYPE.removal && decodeRemovals(next.payload).erasures.length > 0)
         this.#noteErased();
     }
@@ -143,18 +155,20 @@ export class CommittedTopics {
 
   #noteErased(): void {
     this.#erasures += 1;
-    this.#onErased();
+    this.#cache?.clear();
   }
 
-  #noteEmptied({ payload }: Entry): void {
-    if (!hasEmptied(payload)) return;
-    for (const part of partsOf(payload)) {
+  #noteEmptied(entry: Entry): void {
+    if (!hasEmptied(entry)) return;
+    for (const part of partsIn(entry)) {
       if (isEmptiedBatch(part.batch)) this.#emptied.set(keyOf(part), offsetsOf(part.batch).to);
     }
   }
 
-  #noteChange({ type, payload }: Entry): void {
-    if (type === ENTRY_TYPE.topicRecords) this.#noteAll(partsOf(payload));
+  #noteChange(entry: Entry): void {
+    const { type, payload } = entry;
+    // A stable offset rises only with a batch or a marker in its partition, or with a removal.
+    if (hasParts(type)) this.#noteAll(partsIn(entry));
     else if (type === ENTRY_TYPE.removal) this.#noteAll(decodeRemovals(payload).removals);
     else if (type === ENTRY_TYPE.topic) {
       const change = decodeTopicChange(payload);
@@ -180,9 +194,10 @@ function keyOf({ topicId, partition }: PartitionId): string {
   return `${topicId}/${partition}`;
 }
 
-/** Whether an entry of topic records has a batch without records. */
-function hasEmptied(payload: Uint8Array): boolean {
-  for (let at = 0; at < payload.length;) {
+/** Whether an entry with parts has a batch whose records are removed. */
+function hasEmptied(entry: Entry): boolean {
+  const { payload } = entry;
+  for (let at = partsStart(entry); at < payload.length;) {
     const { batchBytes } = readPartHead(payload, at);
     if (batchBytes === BATCH_OVERHEAD_BYTES) return true;
     at += PART_HEAD_BYTES + batchBytes;

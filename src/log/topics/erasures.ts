@@ -4,24 +4,23 @@ import {
   getU32,
   getU64,
   isCompressed,
-  isEmptiedBatch,
   offsetOutOfRange,
   ProglogError,
   putU32,
   putU64,
 } from "../../base/index.ts";
-import type { Entry } from "../../base/index.ts";
+import type { Entry, Isolation } from "../../base/index.ts";
 import { isUnreadable } from "../../compression/index.ts";
 import { withPayload } from "../format/entry.ts";
-import { eraseRecords } from "../format/erased-batch.ts";
+import { eraseRecords, hasContent } from "../format/erased-batch.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import {
   comparePartitions,
   DEFAULT_PARTITION,
-  encodeParts,
   formerPartBytes,
   offsetsOf,
-  partsOf,
+  partsIn,
+  payloadWithParts,
 } from "../format/topic-entry.ts";
 import type { Erasure, PartitionId } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
@@ -142,9 +141,9 @@ export class Erasures {
 
   /** Reads the ranges at the end of `bytes`. Returns where they begin; undefined if malformed. */
   restoreFromEnd(bytes: Uint8Array): number | undefined {
-    const count = bytes.length < 4 ? 0 : getU32(bytes, bytes.length - 4);
-    const start = bytes.length - 4 - count * ROW_BYTES;
+    const start = erasuresStart(bytes);
     if (start < 0) return undefined;
+    const count = getU32(bytes, bytes.length - 4);
     this.#all = Array.from({ length: count }, (_, row) => {
       const at = start + row * ROW_BYTES;
       return {
@@ -161,6 +160,11 @@ export class Erasures {
   clear(): void {
     this.#all = [];
   }
+}
+
+/** Where the encoded ranges at the end of `bytes` begin; negative if they are malformed. */
+export function erasuresStart(bytes: Uint8Array): number {
+  return bytes.length < 4 ? -1 : bytes.length - 4 - getU32(bytes, bytes.length - 4) * ROW_BYTES;
 }
 
 function covers(range: OffsetRange, { from, to }: OffsetRange): boolean {
@@ -210,13 +214,15 @@ export async function tryErasure(
     readonly lowestOffset: number;
     readBatches(
       offset: number,
-      options: { maxBytes: number; limitOffset: number },
+      options: { maxBytes: number; limitOffset: number; isolation: Isolation },
     ): Promise<Uint8Array[]>;
   },
   range: OffsetRange,
 ): Promise<void> {
   for (let from = Math.max(range.from, records.lowestOffset); from < range.to;) {
-    const options = { maxBytes: limits.readChunkBytes, limitOffset: range.to };
+    // Open and aborted records can be erased too.
+    const isolation = "uncommitted" as const;
+    const options = { maxBytes: limits.readChunkBytes, limitOffset: range.to, isolation };
     let batches: Uint8Array[];
     try {
       batches = await records.readBatches(from, options);
@@ -267,7 +273,7 @@ function eraseIn(
   batch: Uint8Array,
   erasures: Erasures,
 ): Uint8Array | Promise<Uint8Array> {
-  const ranges = isEmptiedBatch(batch) ? [] : erasures.within(id, offsetsOf(batch));
+  const ranges = hasContent(batch) ? erasures.within(id, offsetsOf(batch)) : [];
   return ranges.length === 0 ? batch : eraseRecords(batch, ranges);
 }
 
@@ -279,13 +285,12 @@ export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<En
   if (erasures.count === 0) return undefined;
   const { type, payload } = entry;
   const isConcerned = (id: PartitionId, batch: Uint8Array): boolean =>
-    !isEmptiedBatch(batch) && erasures.within(id, offsetsOf(batch)).length > 0;
+    hasContent(batch) && erasures.within(id, offsetsOf(batch)).length > 0;
   const copy = (): Entry => withPayload(entry, payload.slice());
   if (type === ENTRY_TYPE.records) {
     return isConcerned(DEFAULT_PARTITION, payload) ? recordsWithout(copy(), erasures) : undefined;
   }
-  if (type !== ENTRY_TYPE.topicRecords) return undefined;
-  const isWanted = partsOf(payload).some((part) => isConcerned(part, part.batch));
+  const isWanted = partsIn(entry).some((part) => isConcerned(part, part.batch));
   return isWanted ? partsWithout(copy(), erasures) : undefined;
 }
 
@@ -295,13 +300,13 @@ async function recordsWithout(entry: Entry, erasures: Erasures): Promise<Entry> 
 
 async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
   const parts = await Promise.all(
-    partsOf(entry.payload).map(async (part) => {
+    partsIn(entry).map(async (part) => {
       const batch = await eraseIn(part, part.batch, erasures);
       const { topicId, partition } = part;
       return { topicId, partition, batch, formerBytes: formerPartBytes(part) };
     }),
   );
-  const payload = encodeParts(parts);
+  const payload = payloadWithParts(entry, parts);
   if (payload.length <= limits.entryPayloadBytesMax) return withPayload(entry, payload);
   const message = `without its erased records, entry ${entry.index} is too large`;
   throw new ProglogError("UNSUPPORTED_COMPRESSION", message);

@@ -25,8 +25,8 @@ import {
 import type { LostEnd, PartitionId, Removal, TopicChange } from "../format/topic-entry.ts";
 import { decodeTransaction } from "../format/transaction-entry.ts";
 import * as limits from "../limits.ts";
-import { Erasures } from "./erasures.ts";
-import { TransactionTable } from "./transaction-table.ts";
+import { Erasures, erasuresStart } from "./erasures.ts";
+import { oldestOpenAtEnd, TransactionTable } from "./transaction-table.ts";
 
 /** A partition of a topic. It shows the row in the table, and the last one after a deletion. */
 export class Partition implements PartitionId {
@@ -210,6 +210,23 @@ export class TopicTable implements SideState {
 
   partition({ topicId, partition }: PartitionId): Partition | undefined {
     return this.#byId.get(topicId)?.partitions[partition];
+  }
+
+  /** Why the batches of an entry do not continue their partitions; undefined if they do. */
+  conflictWith(entry: Entry): string | undefined {
+    if (!hasParts(entry.type)) return undefined;
+    const ends = new Map<Partition, number>();
+    for (const part of partsIn(entry)) {
+      const { from, to } = offsetsOf(part.batch);
+      const partition = this.partition(part);
+      const next = partition && (ends.get(partition) ?? partition.nextOffset);
+      if (partition === undefined || from !== next) {
+        const found = next === undefined ? "does not exist" : `has the next offset ${next}`;
+        return `partition ${part.partition} of topic ${part.topicId} ${found}, not ${from}`;
+      }
+      ends.set(partition, to);
+    }
+    return undefined;
   }
 
   apply(entry: Entry): void {
@@ -514,6 +531,14 @@ export function flagsOfTable(bytes: Uint8Array): {
     hasErasures: (flags & FLAGS.erasures) !== 0,
     hasTransactions: (flags & FLAGS.transactions) !== 0,
   };
+}
+
+/** The first index of the oldest open transaction in an encoded table. */
+export function oldestOpenIn(bytes: Uint8Array): number | undefined {
+  const { hasErasures, hasTransactions } = flagsOfTable(bytes);
+  if (!hasTransactions) return undefined;
+  const end = hasErasures ? erasuresStart(bytes) : bytes.length;
+  return oldestOpenAtEnd(bytes.subarray(0, end));
 }
 
 /** The number of partitions in an encoded table. */

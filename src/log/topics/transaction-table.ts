@@ -130,6 +130,12 @@ export class TransactionTable {
     return this.#open;
   }
 
+  /** The first index of the oldest open transaction. */
+  get oldestOpenIndex(): number | undefined {
+    const [oldest] = this.#open;
+    return oldest?.open?.firstIndex;
+  }
+
   /** The number of rows. */
   get ids(): OwnerShares {
     return this.#ids;
@@ -329,8 +335,7 @@ export class TransactionTable {
       writer.u64(producer.id);
       writeOpen(writer, open as Open);
     }
-    const [oldest] = this.#open;
-    writer.u64(oldest?.open?.firstIndex ?? 0);
+    writer.u64(this.oldestOpenIndex ?? 0);
     writer.u32(length);
     return writer.finish();
   }
