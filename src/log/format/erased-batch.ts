@@ -62,7 +62,7 @@ export async function eraseRecords(
   batch: Uint8Array,
   ranges: readonly OffsetRange[],
 ): Promise<Uint8Array> {
-  if (!hasContent(batch)) return batch;
+  if (!isErasable(batch)) return batch;
   if (isCompressed(batch)) return (await eraseCompressed(batch, ranges)) ?? batch;
   const pieces = await piecesWithout(batch, batch.subarray(BATCH_OVERHEAD_BYTES), ranges);
   if (pieces === undefined) return batch;
@@ -70,7 +70,7 @@ export async function eraseRecords(
 }
 
 /** Whether a batch has records of a client. Emptied batches and gap batches are only a header. */
-export function hasContent(batch: Uint8Array): boolean {
+export function isErasable(batch: Uint8Array): boolean {
   return batch.length > BATCH_OVERHEAD_BYTES && !isMarkerBatch(batch);
 }
 

@@ -12,7 +12,7 @@ import {
 import type { Entry, Isolation } from "../../base/index.ts";
 import { isUnreadable } from "../../compression/index.ts";
 import { withPayload } from "../format/entry.ts";
-import { eraseRecords, hasContent } from "../format/erased-batch.ts";
+import { eraseRecords, isErasable } from "../format/erased-batch.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import {
   comparePartitions,
@@ -273,7 +273,7 @@ function eraseIn(
   batch: Uint8Array,
   erasures: Erasures,
 ): Uint8Array | Promise<Uint8Array> {
-  const ranges = hasContent(batch) ? erasures.within(id, offsetsOf(batch)) : [];
+  const ranges = isErasable(batch) ? erasures.within(id, offsetsOf(batch)) : [];
   return ranges.length === 0 ? batch : eraseRecords(batch, ranges);
 }
 
@@ -285,7 +285,7 @@ export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<En
   if (erasures.count === 0) return undefined;
   const { type, payload } = entry;
   const isConcerned = (id: PartitionId, batch: Uint8Array): boolean =>
-    hasContent(batch) && erasures.within(id, offsetsOf(batch)).length > 0;
+    isErasable(batch) && erasures.within(id, offsetsOf(batch)).length > 0;
   const copy = (): Entry => withPayload(entry, payload.slice());
   if (type === ENTRY_TYPE.records) {
     return isConcerned(DEFAULT_PARTITION, payload) ? recordsWithout(copy(), erasures) : undefined;
