@@ -39,6 +39,7 @@ import { Forwarder } from "./forward/sender.ts";
 import type { AskLeader } from "./forward/sender.ts";
 import type { AppendAllOptions } from "./options.ts";
 import type { Replica } from "./replica.ts";
+import type { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 
 const FROM_MEMORY: Labels = { from: "memory" };
 const FROM_DISK: Labels = { from: "disk" };
@@ -76,6 +77,8 @@ export interface ClusterLogOptions {
  * An append that fails because of an election is retried for a short time (`LeaderWait`).
  */
 export class ClusterLog {
+  /** Changes are not forwarded, because only the leader has connections of transactional producers. */
+  readonly transactions: ReplicaTransactions;
   readonly #replica: Replica;
   readonly #gate: AppendGate;
   readonly #clock: Clock;
@@ -105,6 +108,11 @@ export class ClusterLog {
       clock,
       observer,
       resumeTrace: options.resumeTrace,
+    });
+    this.transactions = replica.transactions.through((propose) => (asked, call) => {
+      const refusal = gate.enter();
+      if (refusal !== undefined) return Promise.reject(refuseEarly(refusal, {}));
+      return propose(asked, call).finally(() => gate.leave());
     });
     this.#wait = new LeaderWait(replica, clock);
     this.#partitionDeps = { replica, clock, observer };
@@ -150,7 +158,9 @@ export class ClusterLog {
 
   appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
     return this.#append(batch.length, options, (traced) =>
-      traced.adoptsProducer !== true && this.#forwarder.isNeeded(traced)
+      traced.adoptsProducer !== true &&
+      traced.transaction === undefined &&
+      this.#forwarder.isNeeded(traced)
         ? this.#forwarder.appendBatch(batch, traced)
         : this.#replica.appends.appendBatch(batch, traced),
     );

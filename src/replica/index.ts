@@ -52,4 +52,5 @@ export { ProducerTable } from "./producers/producers.ts";
 export { recoverAlone } from "./recover.ts";
 export { Replica } from "./replica.ts";
 export type { RetentionRule } from "./retention.ts";
+export type { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 export { needsUpgrade } from "./appends/topic-rules.ts";

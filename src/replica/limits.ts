@@ -105,3 +105,12 @@ export const totalRemovalsMax = 2_500;
 export const deletedRangesLoggedMax = 12;
 /** The share of that limit up to which the state of consumer groups is written again, to free old segments. */
 export const rewrittenGroupsShareMax = 0.5;
+
+/** The times that one transaction can commit offsets. Each is a record of the entry that ends it. */
+export const transactionOffsetEntriesMax = 10_000;
+/** The part of the room left by other subjects that the open transactions of one can use. */
+export const openTransactionsShareMax: number = 7 / 8;
+/** The least time between two searches for expired transactions. */
+export const transactionSweepMsMin = 10;
+/** The delay before the abort of an expired transaction is proposed again. */
+export const transactionAbortRetryMs = 1_000;

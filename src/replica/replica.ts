@@ -53,6 +53,7 @@ import type {
 import { Repair } from "./repair.ts";
 import { Retention } from "./retention.ts";
 import type { RetentionRule } from "./retention.ts";
+import { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 
 /**
  * One replica of a log, with the operations that its server offers: appends, committed reads,
@@ -63,6 +64,7 @@ export class Replica implements AsyncDisposable {
   /** This replica in the log's configuration. */
   readonly replicaId: ReplicaId;
   readonly appends: Appends;
+  readonly transactions: ReplicaTransactions;
   /** The committed records of all partitions, including that of `default`. */
   readonly partitions: Partitions;
   readonly #options: ReplicaOptions;
@@ -96,6 +98,11 @@ export class Replica implements AsyncDisposable {
     const leader = (): { name: string; rpcAddress: string } | undefined => this.#leaderServer();
     const appends = { log, producers, inflate, consensus, leader, olderServers, ...ports };
     this.appends = new Appends(appends);
+    this.transactions = new ReplicaTransactions({
+      log,
+      producers,
+      propose: (asked, call) => this.appends.changeTransaction(asked, call),
+    });
     this.#reads = new ReadRounds({
       begin: () => consensus.readIndex(),
       appliedIndex: () => consensus.commitIndex,

@@ -19,6 +19,7 @@ export class TableReports {
   readonly #partitions: TableUsage;
   readonly #batches: TableUsage;
   readonly #erasures: TableUsage;
+  readonly #transactions: TableUsage;
 
   constructor(deps: TableReportsDeps) {
     const { observer } = deps;
@@ -33,6 +34,11 @@ export class TableReports {
       observer,
       "erased_ranges",
       "Delete old records, or shorten the retention.",
+    );
+    this.#transactions = new TableUsage(
+      observer,
+      "open_transactions",
+      "End transactions sooner, or let each write to fewer partitions.",
     );
   }
 
@@ -52,5 +58,12 @@ export class TableReports {
     );
     const { count } = log.topics.erasures;
     this.#erasures.report(isLeading ? count / limits.erasedRangesMax : undefined);
+    const { openBytes, isEmpty } = log.topics.transactions;
+    const bytesMax = limits.openTransactionsBytesMax;
+    this.#transactions.report(
+      isLeading && !isEmpty ? openBytes.total / bytesMax : undefined,
+      () => openBytes.largest,
+      (subject) => openBytes.of(subject) / bytesMax,
+    );
   }
 }

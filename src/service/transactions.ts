@@ -53,7 +53,7 @@ export interface Transactions {
 
   /**
    * The pending entries of all transactions, from the decision to store them until the end of their
-   * transaction is committed. An entry can occur twice. It is the same array object each time.
+   * transaction is committed. An entry can occur twice, as two arrays that stay the same objects.
    */
   allPendingOffsets(): Iterable<Uint8Array>;
 

@@ -143,6 +143,13 @@ export const DEFINITIONS: readonly Definition[] = [
     "outcome",
   ]),
 
+  // Transactions.
+  gauge("transactions_open", "Open transactions."),
+  gauge("transaction_oldest_age_seconds", "The age of the oldest open transaction; 0 without one."),
+  counter("transactions_ended_total", "On the leader: ended transactions, by outcome.", [
+    "outcome",
+  ]),
+
   // Connections.
   gauge("connections", "Open connections of the RPC port."),
   counter("connections_refused_total", "Connections that were closed before the first request."),

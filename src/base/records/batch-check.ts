@@ -34,8 +34,8 @@ export function validateBatch(bytes: Uint8Array, options: ReadBatchOptions = {})
 }
 
 /** Validates a batch without compression like `validateBatch`, and corrects its newest time. */
-export function admitBatch(bytes: Uint8Array): BatchHeader {
-  const header = validateBatchHeader(bytes);
+export function admitBatch(bytes: Uint8Array, isTransactional = false): BatchHeader {
+  const header = validateBatchHeader(bytes, isTransactional);
   const cursor = new RecordCursor();
   cursor.open(bytes);
   let newestMs = -Infinity;
@@ -47,8 +47,11 @@ export function admitBatch(bytes: Uint8Array): BatchHeader {
   return header;
 }
 
-/** The checks of `validateBatch` that do not need the records, and therefore no decompression. */
-export function validateBatchHeader(bytes: Uint8Array): BatchHeader {
+/**
+ * The checks of `validateBatch` that do not need the records, and therefore no decompression. With
+ * `isTransactional`, the batch must have that attribute; otherwise it must not.
+ */
+export function validateBatchHeader(bytes: Uint8Array, isTransactional = false): BatchHeader {
   if (bytes.length > batchBytesMax) {
     throw new ProglogError(
       "BATCH_TOO_LARGE",
@@ -58,7 +61,7 @@ export function validateBatchHeader(bytes: Uint8Array): BatchHeader {
   }
   const header = readBatchHeader(bytes);
   checkEnvelope(bytes, header);
-  checkAttributes(header.attributes);
+  checkAttributes(header.attributes, isTransactional);
   checkCounts(header);
   checkNumbers(header);
   // The log would take it for a batch whose records were removed.
@@ -84,9 +87,13 @@ export function checkBatchChecksum(bytes: Uint8Array, header: BatchHeader): void
   throw corrupt(`a batch has a wrong checksum: ${hex(crc)} instead of ${hex(header.crc)}`);
 }
 
-function checkAttributes(attributes: number): void {
-  if ((attributes & BATCH_ATTRIBUTES.transactional) !== 0) {
-    throw invalid("a batch is transactional, but transactions are not supported");
+function checkAttributes(attributes: number, isTransactional: boolean): void {
+  if (((attributes & BATCH_ATTRIBUTES.transactional) !== 0) !== isTransactional) {
+    throw invalid(
+      isTransactional
+        ? "a batch of a transaction lacks the attribute for that"
+        : "a batch is transactional; only Kafka's producers with a transactional id can write such batches",
+    );
   }
   if ((attributes & BATCH_ATTRIBUTES.control) !== 0) {
     throw invalid("a batch is a control batch; clients cannot write control batches");

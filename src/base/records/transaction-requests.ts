@@ -120,3 +120,28 @@ export interface PartitionProducer extends ProducerIdentity {
   /** The first offset of its open transaction in this partition. */
   readonly transactionOffset: number | undefined;
 }
+
+/** The answer to `ListTransactions` and `GET /v1/transactions`. */
+export interface OpenTransactions {
+  /** The oldest first. */
+  readonly transactions: readonly ListedTransaction[];
+  /** Including those beyond the limit of the list. */
+  readonly total: number;
+}
+
+export interface ListedTransaction {
+  readonly transactionalId: string;
+  /** Empty if clients have no names. */
+  readonly owner: string;
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  /** Tells it apart from other transactions of its id. */
+  readonly firstIndex: number;
+  readonly ageMs: number;
+  readonly timeoutMs: number;
+  /** Whether it will commit offsets of a group. */
+  readonly hasOffsets: boolean;
+  /** The number of partitions in which it has records, and the first few. Readers stop at `firstOffset`. */
+  readonly partitionCount: number;
+  readonly partitions: readonly (TopicPartition & { readonly firstOffset: number })[];
+}

@@ -4,12 +4,14 @@ import {
   AssertionError,
   checkRecord,
   isCompressed,
+  labelsBy,
   ProglogError,
   spanErrorOf,
   validateBatchHeader,
   withFields,
 } from "../../base/index.ts";
 import type {
+  AbortTransaction,
   AppendAnswer,
   AppendedBatch,
   AppendOptions,
@@ -21,7 +23,7 @@ import type {
   RecordInput,
   TargetedBatch,
 } from "../../base/index.ts";
-import type { TopicRequest } from "../../log/index.ts";
+import type { TopicRequest, TransactionRow } from "../../log/index.ts";
 import type { Consensus } from "../consensus/consensus.ts";
 import type { ReplicaLog } from "../dependencies.ts";
 import * as limits from "../limits.ts";
@@ -29,6 +31,9 @@ import type { AppendAllOptions } from "../options.ts";
 import { checkProducerName } from "../producers/codec.ts";
 import type { ProducerTable } from "../producers/producers.ts";
 import { TableReports } from "../table-reports.ts";
+import { TransactionRules } from "../transactions/rules.ts";
+import type { TransactionRequest } from "../transactions/rules.ts";
+import { TransactionTimeouts } from "../transactions/timeouts.ts";
 import { Answers } from "./answers.ts";
 import type { DecisionRound } from "./append-rules.ts";
 import {
@@ -45,10 +50,18 @@ import { Comparisons } from "./comparisons.ts";
 import { Decider } from "./decider.ts";
 import { OrderedAppends } from "./ordered-appends.ts";
 import { Proposal, proposalBytes, ProposalQueue } from "./proposals.ts";
-import type { BatchesContent, Content, ProducerContent, RecordsContent } from "./proposals.ts";
+import type {
+  BatchesContent,
+  Content,
+  ProducerContent,
+  RecordsContent,
+  TransactionContent,
+} from "./proposals.ts";
 import { Refusals } from "./refusals.ts";
 import { TopicCreators } from "./topic-creators.ts";
 import { AppendTraces } from "./traces.ts";
+
+const OUTCOME = labelsBy("outcome");
 
 export interface AppendsDeps {
   readonly log: ReplicaLog;
@@ -101,6 +114,8 @@ export class Appends {
   readonly #tables: TableReports;
   readonly #ordered: OrderedAppends;
   readonly #traces = new AppendTraces();
+  readonly #transactions: TransactionRules;
+  readonly #timeouts: TransactionTimeouts;
 
   #wasEstablished = false;
   #closed = false;
@@ -131,7 +146,15 @@ export class Appends {
     const creators = new TopicCreators();
     this.#producers = deps.producers;
     this.#tables = new TableReports({ creators, ...deps });
+    this.#producers.transactionOwnerOf = (id) =>
+      this.#log.topics.transactions.ofProducer(id)?.owner;
+    this.#transactions = new TransactionRules(deps.log);
+    this.#timeouts = new TransactionTimeouts({
+      expire: (row, request) => void this.#expire(row, request),
+      ...deps,
+    });
     this.#decider = new Decider({
+      transactions: this.#transactions,
       creators,
       queue: this.#queue,
       answers: this.#answers,
@@ -194,9 +217,14 @@ export class Appends {
   appendBatch(batch: Uint8Array, options: AppendOptions = {}): Promise<AppendAnswer> {
     try {
       checkConditions(options);
-      const isPlain = !isCompressed(batch);
-      const header = isPlain ? admitBatch(batch) : validateBatchHeader(batch);
-      const content = { kind: "batch", batch, recordCount: header.recordCount } as const;
+      const { transaction } = options;
+      const check = isCompressed(batch) ? validateBatchHeader : admitBatch;
+      const header = check(batch, transaction !== undefined);
+      if (transaction !== undefined && header.producerId < 0) {
+        throw new ProglogError("INVALID_ARGUMENT", "a transactional batch has no producer id");
+      }
+      const { recordCount } = header;
+      const content = { kind: "batch", batch, recordCount, transaction } as const;
       const stamped = withFields(options, { stamp: batchStamp(header, options.stamp) });
       return this.#inOrder(content, stamped, uncheckedOf(batch, header, options.to));
     } catch (error) {
@@ -244,6 +272,38 @@ export class Appends {
     await this.propose(content, { signal, origin });
     assert(content.identity !== undefined, "an appended producer has an identity");
     return content.identity;
+  }
+
+  /** See `ProposeTransaction`. `outcome` is the label of what it ends, in place of the result. */
+  async changeTransaction(
+    asked: TransactionRequest,
+    { origin, signal }: Pick<AppendOptions, "origin" | "signal">,
+    outcome?: string,
+  ): Promise<ProducerIdentity | undefined> {
+    const content: TransactionContent = {
+      kind: "transaction",
+      asked,
+      producer: undefined,
+      ended: [],
+    };
+    await this.propose(content, { origin, signal });
+    for (const result of content.ended) {
+      this.#observer.count("transactions_ended_total", 1, OUTCOME(outcome ?? result));
+    }
+    return content.producer;
+  }
+
+  async #expire({ owner, timeoutMs }: TransactionRow, request: AbortTransaction): Promise<void> {
+    try {
+      const next = await this.changeTransaction({ kind: "abort", request }, {}, "timeout");
+      if (next === undefined) return;
+      const { transactionalId } = request;
+      const subject = owner || undefined;
+      this.#observer.log("warn", "transaction.timed-out", { transactionalId, subject, timeoutMs });
+    } catch (error) {
+      // This leader tries again, or the next one does.
+      if (!(error instanceof ProglogError)) throw error;
+    }
   }
 
   /** `unchecked` are compressed batches whose records must be validated first. */
@@ -326,14 +386,21 @@ export class Appends {
       this.#traces.decided();
       this.#tables.report(this.isLeading);
     }
+    const opening = this.#transactions.takeOpening();
+    if (this.isLeading && !this.#closed) this.#timeouts.watch(opening);
     this.#refusals.seal(() => this.#confirm());
   }
 
-  /** Updates the gauges of the tables that clients share. */
+  /** Updates the gauges of the tables that clients share, and of open transactions. */
   reportTables(): void {
     // Batches cease to be recent also while nothing is appended.
     if (this.isLeading) this.#producers.beginTurn(this.#consensus.nextPlace.appendedAt);
     this.#tables.report(this.isLeading);
+    const { open } = this.#log.committedTopics.table.transactions;
+    const [oldest] = open;
+    const ageMs = oldest?.open === undefined ? 0 : this.#clock.now() - oldest.open.startedAt;
+    this.#observer.gauge("transactions_open", open.size);
+    this.#observer.gauge("transaction_oldest_age_seconds", Math.max(0, ageMs) / 1_000);
   }
 
   #decideRound(): void {
@@ -404,6 +471,7 @@ export class Appends {
   roleChanged(): void {
     const { isLeader, isAlone } = this.#consensus;
     if (isLeader) return;
+    this.#timeouts.stop();
     this.#wasEstablished = false;
     if (!isAlone) this.#ordered.refuseAll(this.notLeader());
     if (this.#queue.unanswered === 0) return;
@@ -444,6 +512,7 @@ export class Appends {
    * entries, unless this one is alone.
    */
   diskFull(error: ProglogError): void {
+    this.#timeouts.stop();
     const refused = notAppended(error);
     const { isAlone, commitIndex } = this.#consensus;
     this.#answers.fail(commitIndex, isAlone ? refused : leadershipLost(), refused);
@@ -459,6 +528,7 @@ export class Appends {
   logFailed(error: ProglogError): void {
     const refused = notAppended(error);
     this.#failure = refused;
+    this.#timeouts.stop();
     this.#answers.fail(this.#consensus.commitIndex, error, refused);
     this.#refusals.fail(refused);
     this.#observer.log("error", "replica.append-failed", { code: error.code });
@@ -475,6 +545,7 @@ export class Appends {
   /** Refuses new proposals and waits until the accepted ones are answered, with a timeout. */
   async close(): Promise<void> {
     this.#closed = true;
+    this.#timeouts.stop();
     this.#ordered.refuseAll(stopping());
     if (this.#queue.unanswered > 0) {
       await new Promise<void>((resolve) => {

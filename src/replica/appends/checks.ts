@@ -3,9 +3,13 @@ import {
   BATCH_CODEC,
   batchCodec,
   DEFAULT_TOPIC,
+  gapBatch,
   isCompressed,
+  isGapBatch,
   lacksNewestTime,
   ProglogError,
+  readBatchHeader,
+  stampBatch,
   unknownPartition,
   unsupportedCompression,
   validateBatchHeader,
@@ -108,17 +112,36 @@ export function checkBatches(batches: readonly TargetedBatch[]): UncheckedBatch[
       throw invalid(`the topic "${DEFAULT_TOPIC}" cannot be part of an append to several topics`);
     }
     checkConditions({ expectedOffset });
+    bytes += PART_HEAD_BYTES + batch.length;
+    if (isGapBatch(batch)) {
+      checkGap(batch, expectedOffset);
+      continue;
+    }
     const header = isCompressed(batch) ? validateBatchHeader(batch) : admitBatch(batch);
     if (batchCodec(batch) > BATCH_CODEC.zstd) throw unsupportedCompression(batchCodec(batch));
     if (header.producerId >= 0) throw invalid("an append to several topics has no producer stamps");
     unchecked.push(...uncheckedOf(batch, header, to));
-    bytes += PART_HEAD_BYTES + batch.length;
   }
   if (bytes <= limits.batchBytesMax) return unchecked;
   throw new ProglogError(
     "BATCH_TOO_LARGE",
     `an append to several topics has ${bytes} bytes; at most ${limits.batchBytesMax} are allowed`,
   );
+}
+
+/** A mirror stores gap batches, so that the records behind a transaction keep their offsets. */
+function checkGap(batch: Uint8Array, expectedOffset: number | undefined): void {
+  if (expectedOffset === undefined) throw invalid("a gap batch needs an expected offset");
+  const count = readBatchHeader(batch).lastOffsetDelta + 1;
+  if (count < 1 || count > limits.batchRecordsMax) {
+    throw invalid(`a gap batch has ${count} offsets; it needs 1 to ${limits.batchRecordsMax}`);
+  }
+  const wanted = gapBatch(0, count);
+  // The leader writes the base offset and the leader epoch.
+  const stamped = new Uint8Array(batch);
+  for (const each of [wanted, stamped]) stampBatch(each, 0, 0);
+  if (Buffer.compare(wanted, stamped) === 0) return;
+  throw new ProglogError("CORRUPT_BATCH", "a batch without records is no valid gap batch");
 }
 
 /** The stamp from the batch header. A stamp in the request must be the same. */

@@ -2,13 +2,15 @@ import {
   assert,
   BatchBuilder,
   hasAppendTimes,
+  isGapBatch,
   ProglogError,
   putU32,
   stampAppendTime,
   stampBatch,
   TOPICS_LEVEL,
+  TRANSACTIONS_LEVEL,
 } from "../../base/index.ts";
-import type { AppendAnswer, AppendedBatch, RecordInput } from "../../base/index.ts";
+import type { AppendAnswer, AppendedBatch, ProducerStamp, RecordInput } from "../../base/index.ts";
 import {
   encodeLogStart,
   encodeParts,
@@ -16,19 +18,28 @@ import {
   ENTRY_TYPE,
   offsetsOf,
 } from "../../log/index.ts";
-import type { EntryType, Partition, TopicChange, TopicPart } from "../../log/index.ts";
+import type {
+  EntryType,
+  Partition,
+  TopicChange,
+  TopicPart,
+  TransactionRow,
+} from "../../log/index.ts";
 import type { NewEntry } from "../../raft/index.ts";
 import type { Consensus } from "../consensus/consensus.ts";
 import type { ReplicaLog } from "../dependencies.ts";
 import * as limits from "../limits.ts";
-import { encodeProducerCreated } from "../producers/codec.ts";
+import { encodeProducerCreated, TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
 import { aheadKey } from "../producers/partitions.ts";
 import { APPEND, isNextOf, producerAfter } from "../producers/producers.ts";
-import type { ProducerAhead, ProducerTable } from "../producers/producers.ts";
+import type { ProducerAhead, ProducerDecision, ProducerTable } from "../producers/producers.ts";
+import { refusal } from "../transactions/errors.ts";
+import type { TransactionRules, TransactionStep } from "../transactions/rules.ts";
 import type { Answers } from "./answers.ts";
 import { decide, offsetMismatch } from "./append-rules.ts";
 import type { Decision, DecisionRound } from "./append-rules.ts";
+import { notAppended } from "./checks.ts";
 import type { Comparisons } from "./comparisons.ts";
 import { batchIn, OpenParts } from "./open-parts.ts";
 import { isSameTarget } from "./proposals.ts";
@@ -40,6 +51,7 @@ import type {
   ProposalQueue,
   RemovalContent,
   TopicContent,
+  TransactionContent,
 } from "./proposals.ts";
 import type { Refusals } from "./refusals.ts";
 import type { TopicCreators } from "./topic-creators.ts";
@@ -60,6 +72,7 @@ export interface DeciderDeps {
   readonly answers: Answers;
   readonly refusals: Refusals;
   readonly comparisons: Comparisons;
+  readonly transactions: TransactionRules;
 }
 
 /**
@@ -76,6 +89,7 @@ export class Decider {
   readonly #refusals: Refusals;
   readonly #comparisons: Comparisons;
   readonly #log: DeciderDeps["log"];
+  readonly #transactions: TransactionRules;
 
   readonly #builder = new BatchBuilder();
   /** The end of the log during a turn, including entries that are not passed to the log yet. */
@@ -112,6 +126,7 @@ export class Decider {
     this.#answers = deps.answers;
     this.#refusals = deps.refusals;
     this.#comparisons = deps.comparisons;
+    this.#transactions = deps.transactions;
     this.#topics = new TopicRules(deps);
   }
 
@@ -133,6 +148,7 @@ export class Decider {
       this.#entries = [];
       this.#parts.forget();
       this.#ahead.clear();
+      this.#transactions.releaseAll();
       this.#payloads = [];
       this.#hasTopicChange = false;
     }
@@ -159,6 +175,11 @@ export class Decider {
         this.#queue.shift();
         count += 1;
         this.#refuse(head, round, partition, this.#tailIndex);
+      } else if (head.content.kind === "transaction") {
+        const written = this.#decideTransaction(head, head.content, round);
+        if (written === undefined) return;
+        bytes += written;
+        count += 1;
       } else if (head.isPackable && round.admission === undefined) {
         const packed = this.#appendPacked(round, limits.writeBytesMax - bytes, partition);
         bytes += packed.bytes;
@@ -177,6 +198,100 @@ export class Decider {
         this.#carryOut(head, round, decision, partition);
       }
     }
+  }
+
+  // --- transactions --------------------------------------------------------------------------------
+
+  /**
+   * Takes one step for the first proposal, and returns the size of its entry; undefined if the log has
+   * failed. The log gets all entries before and after it, so that the markers follow all decided batches,
+   * and later batches meet the changed table.
+   */
+  #decideTransaction(
+    proposal: Proposal,
+    content: TransactionContent,
+    round: DecisionRound,
+  ): number | undefined {
+    if (!this.#handOver(round)) return undefined;
+    const step = this.#stepFor(proposal, content, round);
+    if (step instanceof ProglogError) {
+      this.#queue.shift();
+      this.#refuse(proposal, round, step, this.#lastIndex);
+      return 0;
+    }
+    if (step.kind === "answer") {
+      this.#queue.shift();
+      content.producer = step.producer;
+      this.#answerConfirmed(proposal, round);
+      return 0;
+    }
+    this.#raiseLevel(TRANSACTIONS_LEVEL, round);
+    if (step.kind === "append") {
+      this.#queue.shift();
+      content.producer = step.producer;
+      this.#willAppend(proposal, round, this.#nextOffset, 0);
+    }
+    const ends = step.kind === "append" ? step.ends : "abort";
+    if (ends !== undefined) content.ended.push(ends);
+    this.#append(ENTRY_TYPE.transaction, round, 0, step.payload);
+    return this.#handOver(round) ? step.payload.length : undefined;
+  }
+
+  #stepFor(
+    { subject }: Proposal,
+    { asked }: TransactionContent,
+    { term, appendedAt, admission }: DecisionRound,
+  ): TransactionStep | ProglogError {
+    const tooEarly = asked.kind !== "abort" && this.#topics.refusalOf(TRANSACTIONS_LEVEL);
+    if (tooEarly) return refusal("older-servers", tooEarly.message);
+    const index = this.#lastIndex + (this.#log.control.featureLevel < TRANSACTIONS_LEVEL ? 2 : 1);
+    try {
+      const step = this.#transactions.decide(asked, subject, { index, term, appendedAt });
+      const isNewData = step.kind === "append" && step.ends === undefined;
+      return isNewData && admission !== undefined ? notAppended(admission) : step;
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return notAppended(error);
+    }
+  }
+
+  /**
+   * Answers a request that needs no entry. A deposed leader would take the end of a transaction that it
+   * does not know for a repetition, so a quorum must confirm this one.
+   */
+  #answerConfirmed(proposal: Proposal, round: DecisionRound): void {
+    const { term, appendedAt } = round;
+    const place = { baseOffset: this.#nextOffset, recordCount: 0, term };
+    proposal.answer = answerOf(place, appendedAt, false, undefined);
+    proposal.waitIndex = this.#lastIndex;
+    if (round.confirmsRefusals) this.#refusals.add(proposal);
+    else this.#answerOrWait(proposal, round);
+  }
+
+  /** Decides on the producer and the sequence of a transactional batch. */
+  #decideTransactional(
+    { content, subject, adoptsProducer }: Proposal,
+    stamp: ProducerStamp,
+    { committedIndex }: DecisionRound,
+    partition: Partition | undefined,
+  ): ProducerDecision {
+    assert(content.kind === "batch" && content.transaction !== undefined, "it is transactional");
+    const { transaction, recordCount } = content;
+    const producer = { id: stamp.id, epoch: stamp.epoch - TRANSACTIONAL_EPOCHS };
+    const isAhead = this.#ahead.has(aheadKey(stamp, partition));
+    let row: TransactionRow;
+    try {
+      row = this.#transactions.checkBatch({ transaction, producer, subject, partition, isAhead });
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      return { kind: "refuse", error };
+    }
+    assert(partition !== undefined, "the rules refuse `default`");
+    if (isAhead) return APPEND;
+    // With version 2, each transaction has its own epoch, whose sequences begin with 0.
+    const isFirst = transaction.addsPartition && !row.open?.partitions.get(partition)?.records;
+    const to = { partition, acceptsAnySequence: adoptsProducer && !isFirst };
+    return this.#producers.decideTransactional(stamp, recordCount, committedIndex, row, to);
   }
 
   // --- topics --------------------------------------------------------------------------------------
@@ -247,12 +362,18 @@ export class Decider {
   ): boolean {
     const isKnown = stamp === undefined || this.#ahead.has(aheadKey(stamp, partition));
     if (isKnown || round.admission !== undefined) return true;
+    if (stamp.epoch >= TRANSACTIONAL_EPOCHS || this.#plainRefusal(stamp) !== undefined) return true;
     const isDefault = partition === undefined;
     const created = this.#producers.adopted(stamp, this.#tailIndex + 1, subject, isDefault);
     if (created === undefined) return true;
     this.#closeParts(round);
     this.#append(ENTRY_TYPE.producerCreated, round, 0, encodeProducerCreated(created));
     return this.#handOver(round);
+  }
+
+  /** An idempotent producer from another cluster keeps its id, even if a transactional one gets it later. */
+  #plainRefusal({ id }: ProducerStamp): ProglogError | undefined {
+    return this.#producers.get(id) === undefined ? this.#transactions.plainRefusal(id) : undefined;
   }
 
   /**
@@ -269,6 +390,7 @@ export class Decider {
     this.#parts.forget();
     this.#ahead.clear();
     this.#producers.releaseAll();
+    this.#transactions.releaseAll();
     this.#hasNewProducer = false;
     this.#hasTopicChange = false;
     return this.#consensus.append(entries);
@@ -349,11 +471,21 @@ export class Decider {
     };
     const { content, stamp, subject } = proposal;
     const recordCount = content.kind === "batch" ? content.recordCount : 1;
-    const decision = decide(proposal, round, tail, (given) =>
-      this.#ahead.has(aheadKey(given, partition))
-        ? APPEND
-        : this.#producers.decide(given, recordCount, round.committedIndex, subject, target),
-    );
+    const decision = decide(proposal, round, tail, (given) => {
+      if (given.epoch >= TRANSACTIONAL_EPOCHS) {
+        return this.#decideTransactional(proposal, given, round, partition);
+      }
+      if (this.#ahead.has(aheadKey(given, partition))) return APPEND;
+      const known = this.#producers.decide(
+        given,
+        recordCount,
+        round.committedIndex,
+        subject,
+        target,
+      );
+      const error = known.kind === "refuse" ? this.#plainRefusal(given) : undefined;
+      return error === undefined ? known : { kind: "refuse", error };
+    });
     if (decision.kind === "append" && stamp !== undefined && partition !== undefined) {
       const error = this.#producers.reserve(stamp, partition, round.appendedAt);
       if (error !== undefined) return { kind: "refuse", error, waitIndex: tail.lastIndex };
@@ -400,9 +532,12 @@ export class Decider {
     if (stamp === undefined) return;
     const count = content.kind === "batch" ? content.recordCount : 1;
     const key = aheadKey(stamp, partition);
+    const ahead = this.#ahead.get(key);
+    if (stamp.epoch >= TRANSACTIONAL_EPOCHS && ahead === undefined && partition !== undefined) {
+      this.#transactions.acceptBatch(stamp.id, partition);
+    }
     const unanswered =
-      this.#ahead.get(key)?.unanswered ??
-      this.#producers.unanswered(stamp.id, committedIndex, partition);
+      ahead?.unanswered ?? this.#producers.unanswered(stamp, committedIndex, partition);
     this.#ahead.set(key, producerAfter(stamp, count, subject, unanswered));
   }
 
@@ -431,8 +566,12 @@ export class Decider {
     const offsets = new Map<Partition, number>();
     const appended: AppendedBatch[] = [];
     const parts: TopicPart[] = [];
+    const hasGaps = content.batches.some(({ batch }) => isGapBatch(batch));
+    // Older versions would take a gap batch for one whose records were removed.
+    const tooEarly = hasGaps ? this.#topics.refusalOf(TRANSACTIONS_LEVEL) : undefined;
     for (const { to, batch, expectedOffset } of content.batches) {
-      const partition = this.#topics.partitionFor(to, proposal.subject, round.admission);
+      const partition =
+        tooEarly ?? this.#topics.partitionFor(to, proposal.subject, round.admission);
       if (partition instanceof ProglogError) {
         this.#refuse(proposal, round, partition, this.#tailIndex);
         return;
@@ -452,6 +591,7 @@ export class Decider {
     // Later appends of this turn follow these batches.
     for (const [partition, nextOffset] of offsets) this.#parts.appended(partition, nextOffset);
     content.appended = appended;
+    if (hasGaps) this.#raiseLevel(TRANSACTIONS_LEVEL, round);
     this.#willAppend(proposal, round, 0, 0);
     this.#append(ENTRY_TYPE.topicRecords, round, 0, encodeParts(parts));
   }
@@ -494,6 +634,7 @@ export class Decider {
     this.#closeParts(round);
     const { content, stamp } = proposal;
     assert(content.kind !== "records", "records without conditions are packed or refused");
+    assert(content.kind !== "transaction", "transactions have rules of their own");
     const baseOffset = this.#nextOffset;
     switch (content.kind) {
       case "batches":
@@ -614,7 +755,7 @@ function answerOf(
 
 /** The batch, changed in place if its topic wants the time of the append. */
 function timed(batch: Uint8Array, { topic }: Partition, { appendedAt }: DecisionRound): Uint8Array {
-  if (hasAppendTimes(topic.settings)) stampAppendTime(batch, appendedAt);
+  if (hasAppendTimes(topic.settings) && !isGapBatch(batch)) stampAppendTime(batch, appendedAt);
   return batch;
 }
 

@@ -9,9 +9,14 @@ import type {
   ProducerStamp,
   RecordInput,
   TargetedBatch,
+  TransactionalAppend,
+  TransactionResult,
 } from "../../base/index.ts";
+import { OPEN_BYTES } from "../../log/index.ts";
 import type { LogStart, TopicRequest } from "../../log/index.ts";
 import * as limits from "../limits.ts";
+import { TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
+import type { TransactionRequest } from "../transactions/rules.ts";
 import { leaderTarget } from "./checks.ts";
 
 /** The content of a proposal. */
@@ -23,7 +28,8 @@ export type Content =
   | ProducerContent
   | LogStartContent
   | TopicContent
-  | RemovalContent;
+  | RemovalContent
+  | TransactionContent;
 
 /** A single record; the server creates the batch. */
 export interface RecordContent {
@@ -44,6 +50,18 @@ export interface BatchContent {
   readonly kind: "batch";
   readonly batch: Uint8Array;
   readonly recordCount: number;
+  /** With this, the batch has a stamp and the attribute of transactions. */
+  readonly transaction?: TransactionalAppend | undefined;
+}
+
+/** A request about a transaction. */
+export interface TransactionContent {
+  readonly kind: "transaction";
+  readonly asked: TransactionRequest;
+  /** Set when the proposal is decided: see `TransactionStep`. */
+  producer: ProducerIdentity | undefined;
+  /** The results of the open transactions that its entries end. */
+  readonly ended: TransactionResult[];
 }
 
 /** Validated batches for several partitions of topics. All of them are appended, or none. */
@@ -91,6 +109,7 @@ const PROPOSAL_BYTES = 128;
 /** An append from its arrival until its answer. */
 export class Proposal {
   readonly content: Content;
+  /** As `ProducerTable` knows it: see `TRANSACTIONAL_EPOCHS`. */
   readonly stamp: ProducerStamp | undefined;
   readonly expectedOffset: number | undefined;
   /** The partition of a topic; undefined for `default`. */
@@ -127,7 +146,11 @@ export class Proposal {
     reject: (error: ProglogError) => void,
   ) {
     this.content = content;
-    this.stamp = options.stamp;
+    const { stamp } = options;
+    this.stamp =
+      stamp !== undefined && content.kind === "batch" && content.transaction !== undefined
+        ? { id: stamp.id, epoch: stamp.epoch + TRANSACTIONAL_EPOCHS, sequence: stamp.sequence }
+        : stamp;
     this.expectedOffset = options.expectedOffset;
     this.to = leaderTarget(options.to);
     this.stream = options.stream;
@@ -196,11 +219,19 @@ export function proposalBytes(content: Content): number {
       return PROPOSAL_BYTES + limits.producerNameBytesMax;
     case "batches":
       return content.batches.reduce((sum, { batch }) => sum + PROPOSAL_BYTES + batch.length, 0);
+    case "transaction":
+      return PROPOSAL_BYTES + requestBytes(content.asked);
     case "logStart":
     case "topic":
     case "removal":
       return PROPOSAL_BYTES;
   }
+}
+
+function requestBytes({ kind, request }: TransactionRequest): number {
+  const { length } = request.transactionalId;
+  if (kind === "add") return length + request.partitions.length * OPEN_BYTES.partition;
+  return kind === "offsets" ? length + request.entry.length : length;
 }
 
 /**

@@ -11,7 +11,7 @@ interface Round {
 /**
  * Refusals that depend on the log's content, such as `OFFSET_MISMATCH`. They are sent when the
  * entries that they depend on are committed, and a quorum has confirmed that this replica was still
- * the leader after the request arrived.
+ * the leader after the request arrived. The same holds for answers about transactions that need no entry.
  */
 export class Refusals {
   readonly #queue: ProposalQueue;

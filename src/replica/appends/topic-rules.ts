@@ -5,6 +5,7 @@ import {
   isInternalName,
   ProglogError,
   TOPICS_LEVEL,
+  TRANSACTIONS_LEVEL,
   unknownPartition,
   unknownTopic,
 } from "../../base/index.ts";
@@ -134,9 +135,14 @@ export class TopicRules {
     return owner !== "" && creators.mayUseReserve(owner, log.topics);
   }
 
+  /** See `levelRefusal`. */
+  refusalOf(level: number): ProglogError | undefined {
+    return levelRefusal(level, this.#deps);
+  }
+
   /** Throws unless all servers support the feature level. */
   checkAllowed(level: number): void {
-    const refusal = levelRefusal(level, this.#deps);
+    const refusal = this.refusalOf(level);
     if (refusal !== undefined) throw refusal;
   }
 }
@@ -164,9 +170,15 @@ function needsPartitions({ topic, partition }: AppendTarget): ProglogError {
   );
 }
 
+const FEATURES: Readonly<Record<number, string>> = {
+  [TOPICS_LEVEL]: "topics",
+  [CONSUMERS_LEVEL]: "consumers",
+  [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
+};
+
 /** A feature is refused as long as a server would not understand it. */
 export function needsUpgrade(level: number, names: readonly string[]): ProglogError {
-  const feature = level === TOPICS_LEVEL ? "topics" : "consumers";
+  const feature = FEATURES[level] ?? "newer features";
   const servers = names.toSorted();
   return new ProglogError(
     "UNAVAILABLE",

@@ -43,6 +43,12 @@ export interface Producer {
 /** Epochs are int16 in a RecordBatch, never negative for a real producer. */
 export const PRODUCER_EPOCH_MAX = 32_767;
 
+/**
+ * Added to the epoch of a transactional producer wherever its sequences are looked up or stored. So it
+ * never shares them with an idempotent producer that has brought the same id from another cluster.
+ */
+export const TRANSACTIONAL_EPOCHS: number = PRODUCER_EPOCH_MAX + 1;
+
 /** The payload of an entry of type `producerCreated`. */
 export interface ProducerCreated {
   /** The producer's id; 0 stands for the index of this entry. */

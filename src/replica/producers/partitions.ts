@@ -2,7 +2,14 @@ import { Arena, getU32, getU64, ProglogError, putU32, putU64 } from "../../base/
 import type { Piece, ProducerIdentity, ProducerStamp } from "../../base/index.ts";
 import type { PartitionId } from "../../log/index.ts";
 import * as limits from "../limits.ts";
-import { BATCH_BYTES, nextSequence, readBatch, writeBatch } from "./codec.ts";
+import {
+  BATCH_BYTES,
+  nextSequence,
+  readBatch,
+  SEQUENCES,
+  TRANSACTIONAL_EPOCHS,
+  writeBatch,
+} from "./codec.ts";
 import type { ProducerBatch } from "./codec.ts";
 import { RecentBatches } from "./recent-batches.ts";
 import type { RoomRequest } from "./recent-batches.ts";
@@ -29,6 +36,13 @@ interface Row extends Piece {
 
 /** A producer, and the subject to which its rows count. */
 type OwnedProducer = ProducerIdentity & { readonly owner: string };
+
+/** The last batch of a producer in a partition. */
+export interface LastBatch extends ProducerIdentity {
+  readonly isTransactional: boolean;
+  readonly lastSequence: number;
+  readonly lastAppendedAtMs: number;
+}
 
 /**
  * The last batches of producers in topics; those in `default` are part of the producer. The longest
@@ -80,11 +94,31 @@ export class ProducerPartitions {
 
   /** The last batches of this epoch; empty if there are none, or if they were forgotten. */
   batchesOf({ id, epoch }: ProducerIdentity, partition: PartitionId): readonly ProducerBatch[] {
-    const key = keyOf(id, partition);
+    const key = keyOf(id, epoch, partition);
     const row = this.#rows.get(key);
     if (row !== undefined) return this.#epochOf(row) === epoch ? this.#batchesIn(row) : [];
     const dropped = this.#dropped.get(key);
     return dropped?.epoch === epoch ? dropped.batches : [];
+  }
+
+  /** Whether the table has batches of the producer there, of whichever epoch. */
+  has({ id, epoch }: ProducerIdentity, partition: PartitionId): boolean {
+    return this.#rows.has(keyOf(id, epoch, partition));
+  }
+
+  /** The last batch of each producer, for each of these partitions. Looks at all rows. */
+  lastBatchesIn(partitions: readonly (PartitionId | undefined)[]): (readonly LastBatch[])[] {
+    const nameOf = (topicId: number, partition: number): string => `${topicId}/${partition}`;
+    const names = partitions.map((each) => (each ? nameOf(each.topicId, each.partition) : ""));
+    const found = new Map(names.map((name): [string, LastBatch[]] => [name, []]));
+    const { bytes } = this.#arena;
+    for (const row of this.#rows.values()) {
+      const list = found.get(nameOf(getU64(bytes, row.at + 8), getU32(bytes, row.at + 16)));
+      if (list === undefined) continue;
+      const producer = { id: getU64(bytes, row.at), epoch: this.#epochOf(row) };
+      list.push(lastBatchOf(producer, readBatch(bytes, row.at + row.length - BATCH_BYTES)));
+    }
+    return names.map((name) => found.get(name) ?? []);
   }
 
   /** Stops counting the rows that are no longer recent. `nowMs` is the time of the next entry. */
@@ -105,7 +139,7 @@ export class ProducerPartitions {
     { isAlone, nowMs }: Pick<RoomRequest, "isAlone" | "nowMs">,
   ): boolean {
     if (!this.#isTight) return true;
-    const key = keyOf(producerId, partition);
+    const key = keyOf(producerId, epoch, partition);
     const row = this.#rows.get(key);
     const reserved = this.#reserved.get(key);
     const stored = row !== undefined && this.#epochOf(row) === epoch ? row.length : ROW_BYTES;
@@ -148,7 +182,7 @@ export class ProducerPartitions {
 
   /** Adds a batch, unless it is out of sequence. Returns whether it was added. */
   add({ id, epoch, owner }: OwnedProducer, partition: PartitionId, batch: ProducerBatch): boolean {
-    const key = keyOf(id, partition);
+    const key = keyOf(id, epoch, partition);
     const before = this.#rows.get(key);
     const batches = before && this.#epochOf(before) === epoch ? this.#batchesIn(before) : [];
     // The first one that the table has can have any sequence: see `ProducerTable.decide`.
@@ -195,7 +229,8 @@ export class ProducerPartitions {
       }
       const id = getU64(bytes, at);
       const partition = { topicId: getU64(bytes, at + 8), partition: getU32(bytes, at + 16) };
-      this.#insert(keyOf(id, partition), ownerOf(id), { at, length: end - at });
+      const piece = { at, length: end - at };
+      this.#insert(keyOf(id, this.#epochOf(piece), partition), ownerOf(id), piece);
       at = end;
     }
   }
@@ -252,14 +287,25 @@ export class ProducerPartitions {
   }
 }
 
-function keyOf(producerId: number, { topicId, partition }: PartitionId): string {
+export function lastBatchOf({ id, epoch }: ProducerIdentity, last: ProducerBatch): LastBatch {
+  return {
+    id,
+    epoch: epoch % TRANSACTIONAL_EPOCHS,
+    isTransactional: epoch >= TRANSACTIONAL_EPOCHS,
+    lastSequence: (last.baseSequence + last.recordCount - 1) % SEQUENCES,
+    lastAppendedAtMs: last.appendedAt,
+  };
+}
+
+function keyOf(id: number, epoch: number, { topicId, partition }: PartitionId): string {
+  const producerId = epoch < TRANSACTIONAL_EPOCHS ? id : -id;
   return `${producerId}/${topicId}/${partition}`;
 }
 
 /** Identifies a producer in one partition; in `default`, its id is enough. */
 export function aheadKey(
-  { id }: ProducerStamp,
+  { id, epoch }: ProducerStamp,
   partition: PartitionId | undefined,
 ): number | string {
-  return partition === undefined ? id : keyOf(id, partition);
+  return partition === undefined ? id : keyOf(id, epoch, partition);
 }

@@ -1,5 +1,6 @@
 import {
   assert,
+  BATCH_ATTRIBUTES,
   concatBytes,
   getU32,
   ProglogError,
@@ -7,9 +8,9 @@ import {
   readBatchHeader,
   withFields,
 } from "../../base/index.ts";
-import type { BatchHeader, ProducerStamp } from "../../base/index.ts";
+import type { BatchHeader, ProducerIdentity, ProducerStamp } from "../../base/index.ts";
 import { ENTRY_TYPE, partsOf } from "../../log/index.ts";
-import type { Entry, PartitionId, SideState } from "../../log/index.ts";
+import type { Entry, PartitionId, SideState, TransactionRow } from "../../log/index.ts";
 import * as limits from "../limits.ts";
 import {
   decodeProducerCreated,
@@ -22,9 +23,11 @@ import {
   SEQUENCES,
   storedName,
   storedOwner,
+  TRANSACTIONAL_EPOCHS,
 } from "./codec.ts";
 import type { Producer, ProducerBatch, ProducerCreated } from "./codec.ts";
-import { ProducerPartitions } from "./partitions.ts";
+import { lastBatchOf, ProducerPartitions } from "./partitions.ts";
+import type { LastBatch } from "./partitions.ts";
 import { ProducerShares } from "./shares.ts";
 
 /** The partition of a topic for which a batch is decided. */
@@ -82,6 +85,7 @@ export interface ProducerAhead {
  *   used producer of the owner with the most producers; if no owner exceeds its share, the least
  *   recently used of all.
  * - Stored names (`storedName`) are unique.
+ * - Of transactional producers, it has only the batches. Their stamps have `TRANSACTIONAL_EPOCHS` added.
  */
 export class ProducerTable implements SideState {
   readonly #producersMax: number;
@@ -92,6 +96,8 @@ export class ProducerTable implements SideState {
   readonly #searches = new Map<string, number>();
   /** Their batches in topics. */
   readonly #partitions: ProducerPartitions;
+  /** The subject of a transactional producer. Only the shares depend on it, which are not replicated. */
+  transactionOwnerOf: (producerId: number) => string | undefined = () => undefined;
 
   constructor(
     producersMax: number = limits.producersMax,
@@ -126,10 +132,11 @@ export class ProducerTable implements SideState {
    * Reserves the room to remember a batch for a topic, after `decide` has accepted it. Returns
    * `RESOURCE_EXHAUSTED` if the owner of its producer has used up its share (`RecentBatches`).
    */
-  reserve({ id }: ProducerStamp, partition: PartitionId, nowMs: number): ProglogError | undefined {
-    const producer = this.#byId.get(id);
+  reserve(stamp: ProducerStamp, partition: PartitionId, nowMs: number): ProglogError | undefined {
+    const isTransactional = stamp.epoch >= TRANSACTIONAL_EPOCHS;
+    const producer = isTransactional ? this.#transactional(stamp) : this.#byId.get(stamp.id);
     assert(producer !== undefined, "the producer of an accepted batch is known");
-    const isAlone = this.#shares.ownerCount === 1;
+    const isAlone = !isTransactional && this.#shares.ownerCount === 1;
     if (this.#partitions.reserve(producer, partition, { isAlone, nowMs })) return undefined;
     return exhausted(
       "the producers of this client have written to too many partitions in the last two minutes; " +
@@ -203,6 +210,51 @@ export class ProducerTable implements SideState {
   }
 
   /**
+   * Like `decide`, for a batch that the rules of transactions have accepted for `row`. Only a batch of
+   * the open transaction can be repeated: an earlier one may be aborted, and some clients use its
+   * sequence again. The error is never `DUPLICATE_SEQUENCE`, which clients take for success.
+   */
+  decideTransactional(
+    stamp: ProducerStamp,
+    recordCount: number,
+    committedIndex: number,
+    { open }: TransactionRow,
+    { partition, acceptsAnySequence = false }: Omit<ProducerTarget, "isDeleted">,
+  ): ProducerDecision {
+    const batches = this.#partitions.batchesOf(stamp, partition);
+    const expected = nextSequence(batches);
+    if (stamp.sequence === expected) {
+      return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
+    }
+    // The table has forgotten the batches. Those of an earlier epoch show that this one has none.
+    if (acceptsAnySequence && batches.length === 0 && !this.#partitions.has(stamp, partition)) {
+      return APPEND;
+    }
+    const own = batches.filter(({ index }) => index >= (open?.firstIndex ?? Infinity));
+    return decideOutOfOrder(own, expected, stamp, recordCount, committedIndex, true);
+  }
+
+  /** See `ProducerPartitions.lastBatchesIn`. The producers of `default` are included. */
+  lastBatchesIn(partitions: readonly (PartitionId | undefined)[]): (readonly LastBatch[])[] {
+    const inTopics = this.#partitions.lastBatchesIn(partitions);
+    let inDefault: LastBatch[] | undefined;
+    return inTopics.map((found, at) =>
+      partitions[at]?.topicId === 0 ? (inDefault ??= this.#lastBatchesInDefault()) : found,
+    );
+  }
+
+  #lastBatchesInDefault(): LastBatch[] {
+    return [...this.#byId.values()].flatMap(({ id, epoch, batches }) => {
+      const last = batches.at(-1);
+      return last === undefined ? [] : lastBatchOf({ id, epoch }, last);
+    });
+  }
+
+  #transactional({ id, epoch }: ProducerIdentity): ProducerIdentity & { readonly owner: string } {
+    return { id, epoch, owner: this.transactionOwnerOf(id) ?? "" };
+  }
+
+  /**
    * Decides on the first known batch of a producer in a partition of a topic. After the deletion of a
    * topic, its producers go on with their sequences in a new one.
    */
@@ -226,18 +278,20 @@ export class ProducerTable implements SideState {
       : this.#partitions.batchesOf(producer, partition);
   }
 
-  /** The number of uncommitted batches of a producer in the log. */
-  unanswered(id: number, committedIndex: number, partition?: PartitionId): number {
-    const producer = this.#byId.get(id);
-    const batches = producer === undefined ? [] : this.#batchesOf(producer, partition);
+  #batchesBefore(stamp: ProducerStamp, partition?: PartitionId): readonly ProducerBatch[] {
+    if (partition !== undefined) return this.#partitions.batchesOf(stamp, partition);
+    return this.#byId.get(stamp.id)?.batches ?? [];
+  }
+
+  /** The number of uncommitted batches in the log of a producer whose stamp was accepted. */
+  unanswered(stamp: ProducerStamp, committedIndex: number, partition?: PartitionId): number {
+    const batches = this.#batchesBefore(stamp, partition);
     return batches.filter(({ index }) => index > committedIndex).length;
   }
 
   /** The error for a repeated sequence with records that differ from those in the log. */
   otherRecords(stamp: ProducerStamp, partition?: PartitionId): ProglogError {
-    const producer = this.#byId.get(stamp.id);
-    const batches = producer === undefined ? [] : this.#batchesOf(producer, partition);
-    return otherRecords(stamp, nextSequence(batches));
+    return otherRecords(stamp, nextSequence(this.#batchesBefore(stamp, partition)));
   }
 
   /**
@@ -347,6 +401,14 @@ export class ProducerTable implements SideState {
   #applyParts(entry: Entry): void {
     for (const part of partsOf(entry.payload)) {
       const header = readBatchHeader(part.batch);
+      if ((header.attributes & BATCH_ATTRIBUTES.transactional) !== 0) {
+        const stored = {
+          id: header.producerId,
+          epoch: header.producerEpoch + TRANSACTIONAL_EPOCHS,
+        };
+        this.#partitions.add(this.#transactional(stored), part, batchIn(entry, header));
+        continue;
+      }
       const producer = header.producerId < 0 ? undefined : this.#byId.get(header.producerId);
       if (producer?.epoch !== header.producerEpoch) continue;
       if (!this.#partitions.add(producer, part, batchIn(entry, header))) continue;
@@ -444,7 +506,7 @@ function decideOutOfOrder(
   stamp: ProducerStamp,
   recordCount: number,
   committedIndex: number,
-  isFirstMissing: boolean,
+  isGap: boolean,
 ): ProducerDecision {
   for (const batch of batches) {
     if (batch.baseSequence === stamp.sequence && batch.recordCount === recordCount) {
@@ -453,7 +515,7 @@ function decideOutOfOrder(
   }
   // Sequences wrap. A sequence up to half the range below the next one is old; any other is ahead.
   const behind = (expected - stamp.sequence + SEQUENCES) % SEQUENCES;
-  if (behind <= SEQUENCES / 2 && batches.length > 0 && !isFirstMissing) {
+  if (behind <= SEQUENCES / 2 && batches.length > 0 && !isGap) {
     return refuse(
       "DUPLICATE_SEQUENCE",
       `sequence ${stamp.sequence} of producer ${stamp.id} was used before, but the log remembers no batch of ` +
@@ -519,7 +581,7 @@ function refusal(
 ): ProglogError {
   const details: Record<string, string> = {
     producerId: String(stamp.id),
-    epoch: String(stamp.epoch),
+    epoch: String(stamp.epoch % TRANSACTIONAL_EPOCHS),
     sequence: String(stamp.sequence),
   };
   if (expected !== undefined) details["expectedSequence"] = String(expected);

@@ -1,0 +1,25 @@
+import { ProglogError } from "../../base/index.ts";
+import type { ErrorCode, TransactionRefusal } from "../../base/index.ts";
+
+const CODES: Readonly<Record<TransactionRefusal, ErrorCode>> = {
+  "older-servers": "UNAVAILABLE",
+  "other-owner": "PERMISSION_DENIED",
+  "invalid-id": "INVALID_ARGUMENT",
+  "invalid-timeout": "INVALID_ARGUMENT",
+  "unknown-producer": "UNKNOWN_PRODUCER",
+  fenced: "PRODUCER_FENCED",
+  "invalid-state": "INVALID_ARGUMENT",
+  "invalid-topic": "INVALID_ARGUMENT",
+  "too-many-partitions": "INVALID_ARGUMENT",
+  "too-many-offsets": "INVALID_ARGUMENT",
+  "no-room": "RESOURCE_EXHAUSTED",
+  "old-connection": "CANCELLED",
+};
+
+export function refusal(
+  reason: TransactionRefusal,
+  message: string,
+  code: ErrorCode = CODES[reason],
+): ProglogError {
+  return new ProglogError(code, message, { details: { reason }, notAppended: true });
+}

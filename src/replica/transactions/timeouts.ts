@@ -1,0 +1,74 @@
+import type { AbortTransaction, Clock } from "../../base/index.ts";
+import type { OpenTransaction, TopicTable, TransactionRow } from "../../log/index.ts";
+import * as limits from "../limits.ts";
+
+export interface TransactionTimeoutsDeps {
+  readonly log: { readonly topics: TopicTable };
+  readonly clock: Clock;
+  /** Proposes the abort. If the transaction stays open, this is called again. */
+  readonly expire: (row: TransactionRow, request: AbortTransaction) => void;
+}
+
+/**
+ * Aborts transactions that are open for longer than their timeout. The time is the leader's monotonic
+ * one, so it starts again at an election. An ended transaction costs nothing: one timer looks at all
+ * open ones when the earliest known deadline has come.
+ */
+export class TransactionTimeouts {
+  readonly #deps: TransactionTimeoutsDeps;
+  /** Undefined unless this replica leads. */
+  #deadlines: WeakMap<OpenTransaction, number> | undefined;
+  #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
+
+  constructor(deps: TransactionTimeoutsDeps) {
+    this.#deps = deps;
+  }
+
+  /** Call this after each turn of a leader, with the rows that it may have opened. */
+  watch(opening: readonly TransactionRow[]): void {
+    if (this.#deadlines !== undefined && opening.length === 0) return;
+    const rows = this.#deadlines === undefined ? this.#deps.log.topics.transactions.open : opening;
+    const deadlines = (this.#deadlines ??= new WeakMap());
+    const nowMs = this.#deps.clock.monotonic();
+    for (const { open, timeoutMs } of rows) {
+      if (open === undefined || deadlines.has(open)) continue;
+      deadlines.set(open, nowMs + timeoutMs);
+      this.#wakeAt(nowMs + timeoutMs, nowMs);
+    }
+  }
+
+  /** Call this when the replica ceases to lead. */
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+    this.#deadlines = undefined;
+  }
+
+  #wakeAt(atMs: number, nowMs: number): void {
+    if (atMs >= (this.#timer?.atMs ?? Infinity)) return;
+    this.#timer?.cancel();
+    const waitMs = Math.max(atMs - nowMs, limits.transactionSweepMsMin);
+    this.#timer = { atMs, cancel: this.#deps.clock.after(waitMs, () => this.#sweep()) };
+  }
+
+  #sweep(): void {
+    this.#timer = undefined;
+    const deadlines = this.#deadlines;
+    if (deadlines === undefined) return;
+    const { log, clock, expire } = this.#deps;
+    const nowMs = clock.monotonic();
+    let nextMs = Infinity;
+    for (const row of log.topics.transactions.open) {
+      const { transactionalId, timeoutMs } = row;
+      const open = row.open as OpenTransaction;
+      let atMs = deadlines.get(open) ?? nowMs + timeoutMs;
+      if (atMs <= nowMs) {
+        expire(row, { transactionalId, firstIndex: open.firstIndex });
+        atMs = nowMs + limits.transactionAbortRetryMs;
+      }
+      deadlines.set(open, atMs);
+      nextMs = Math.min(nextMs, atMs);
+    }
+    this.#wakeAt(nextMs, nowMs);
+  }
+}
