@@ -88,6 +88,14 @@ groups:
           severity: warning
         annotations:
           summary: "The consumer group {{ $labels.group }} has {{ $value }} dead letters of {{ $labels.topic }}"
+      # Twice the default timeout of Kafka's producers. A server that is behind can show one that has ended.
+      - alert: ProglogTransactionOpen
+        expr: min by (job) (proglog_transaction_oldest_age_seconds) > 120
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A transaction has been open for {{ $value | humanizeDuration }}, and holds readers back"
       - alert: ProglogServerErrors
         expr: >
           sum by (instance) (rate(proglog_calls_total{code=~"INTERNAL|UNKNOWN|DATA_LOSS|UNAVAILABLE|5.."}[5m]))

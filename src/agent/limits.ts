@@ -89,3 +89,9 @@ export const slowCountMin = 5;
 export const certificateWarningMs: number = 14 * 86_400_000;
 export const archiveLateMs = 60_000;
 export const consumerStuckMs = 900_000;
+/** Twice the default timeout of Kafka's producers. */
+export const transactionLongMs = 120_000;
+
+/** An answer to `ListTransactions` stays below gRPC's default limit of 4 MiB. */
+export const listedTransactionsMax = 500;
+export const listedTransactionPartitionsMax = 20;

@@ -9,6 +9,8 @@ import type { ConsumerGroupMethods } from "./consumer-group-codec.ts";
 import * as wire from "./schemas.ts";
 import { decode, encode, safe } from "./messages.ts";
 import type { MethodRow, Named } from "./messages.ts";
+import { TRANSACTION_METHODS } from "./transaction-codec.ts";
+import type { TransactionMethods } from "./transaction-codec.ts";
 
 /** The retention of the log; 0 means unlimited. */
 export interface RetentionSettings {
@@ -74,7 +76,7 @@ export interface TopicSettingsRequest {
 }
 
 /** The request and the response of each method. */
-export interface ControlMethods extends ConsumerGroupMethods {
+export interface ControlMethods extends ConsumerGroupMethods, TransactionMethods {
   GetStatus: { readonly request: Nothing; readonly response: ClusterStatus };
   /** `to`: the new leader; empty: any voter that has caught up. */
   TransferLeadership: {
@@ -279,6 +281,7 @@ export const CONTROL_METHODS: { readonly [Name in ControlMethodName]: ControlMet
     decodeResponse: () => ({}),
   },
   ...CONSUMER_GROUP_METHODS,
+  ...TRANSACTION_METHODS,
 };
 
 /** A record with a value for each method. */

@@ -28,6 +28,7 @@ export * from "./log-info-codec.ts";
 export * from "./consume-codec.ts";
 export type * from "./consumer-group-codec.ts";
 export * from "./control-codec.ts";
+export type * from "./transaction-codec.ts";
 export * from "./error-details.ts";
 export * from "./produce-groups-codec.ts";
 export * from "./health-codec.ts";

@@ -19,6 +19,7 @@ import type {
   GroupSummary,
   SearchOptions,
   ServerInfo,
+  OpenTransactions,
   ServerStatus,
   TopicInfo,
   TopicPartition,
@@ -48,7 +49,13 @@ import {
 } from "./record-json.ts";
 import { type StreamOptions, streamOf } from "./record-stream.ts";
 import { Retries } from "./retries.ts";
-import { permissions, type PermissionsOptions, status } from "./status.ts";
+import {
+  openTransactions,
+  permissions,
+  type PermissionsOptions,
+  status,
+  type TransactionsOptions,
+} from "./status.ts";
 import { search, type SearchPages } from "./search.ts";
 import * as admin from "./topic-admin.ts";
 import { WholeTopic } from "./whole-topic.ts";
@@ -410,6 +417,11 @@ export class HttpLog {
   /** The members of the cluster, the activity of the server, and warnings. Needs the permission `monitor`. */
   status(options: SignalOptions = {}): Promise<ServerStatus> {
     return status(this.#endpoint, options);
+  }
+
+  /** The open transactions of Kafka's producers, the oldest first. Needs the permission `monitor`. */
+  openTransactions(options: TransactionsOptions = {}): Promise<OpenTransactions> {
+    return openTransactions(this.#endpoint, options);
   }
 
   /** What the access list allows this page. */

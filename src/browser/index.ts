@@ -50,7 +50,9 @@ export {
   type GroupPosition,
   type GroupSummary,
   type GroupTopic,
+  type ListedTransaction,
   type MemberStatus,
+  type OpenTransactions,
   ProglogError,
   type ResetPartition,
   type RunOptions,
@@ -97,7 +99,7 @@ export {
   type ReadRecord,
   textOf,
 } from "./record-json.ts";
-export type { PermissionsOptions } from "./status.ts";
+export type { PermissionsOptions, TransactionsOptions } from "./status.ts";
 export type { FoundRecord } from "./search.ts";
 export type { ChangeTopicOptions, CreateTopicOptions } from "./topic-admin.ts";
 export type {

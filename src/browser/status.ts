@@ -1,5 +1,5 @@
 /** What a server reports about itself, and about the permissions of the page. */
-import type { ClientPermissions, ServerStatus } from "../base/index.ts";
+import type { ClientPermissions, OpenTransactions, ServerStatus } from "../base/index.ts";
 import { answerOf, topicLists } from "./answers.ts";
 import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
 
@@ -25,4 +25,20 @@ export async function permissions(
   const all = [...first.topics];
   for (const other of others) all.push(...(await ask(other)).topics);
   return { ...first, topics: all };
+}
+
+export interface TransactionsOptions extends SignalOptions {
+  /** Only transactions with records in this topic, and only its partitions. */
+  readonly topic?: string | undefined;
+  /** Default: as many as the server allows. */
+  readonly limit?: number | undefined;
+}
+
+export async function openTransactions(
+  endpoint: Endpoint,
+  { topic = "", limit = 0, signal }: TransactionsOptions,
+): Promise<OpenTransactions> {
+  const query = new URLSearchParams({ topic, limit: String(limit) });
+  const json = await endpoint.get(`/v1/transactions?${query.toString()}`, signal, bodyOf);
+  return answerOf(json, "transactions") as OpenTransactions;
 }

@@ -45,6 +45,10 @@ export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
     description: "show and change consumer groups, their stuck records and dead letters",
     load: () => import("./commands/group.ts"),
   },
+  transaction: {
+    description: "list and abort the open transactions of Kafka's producers",
+    load: () => import("./commands/transaction.ts"),
+  },
   servers: {
     description: "list the servers of a cluster",
     load: () => import("./commands/servers.ts"),

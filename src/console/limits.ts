@@ -58,3 +58,6 @@ export const jsonTextChars = 400;
 export const partGrowth = 8;
 /** Each open level of JSON reads its text once more. */
 export const jsonOpenDepthMax = 16;
+
+/** A younger transaction is normal, and a notice for it would flicker. */
+export const transactionShownAfterMs = 10_000;

@@ -303,6 +303,8 @@ const REQUESTS: { readonly [Name in api.ControlMethodName]: api.ControlMethods[N
     DeleteGroup: { group: "readers" },
     RedriveGroup: { group: "readers" },
     SkipRecord: { group: "readers", offset: 0 },
+    ListTransactions: { inTopic: "", limit: 0 },
+    AbortTransaction: { transactionalId: "transfer" },
   };
 
 /** The size of a PING frame (RFC 9113, section 6.7). */

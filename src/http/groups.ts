@@ -21,15 +21,15 @@ import type { Position } from "./position.ts";
 import { topicListIn } from "./topics.ts";
 
 /** The largest number in the fields `partition` and `limit` of gRPC. */
-const UINT32_MAX = 2 ** 32 - 1;
+export const UINT32_MAX: number = 2 ** 32 - 1;
 const OF_RESET: ReadonlySet<string> = new Set(["group", "topic", "partition", "to", "order"]);
 const OF_DELETION: ReadonlySet<string> = new Set(["group"]);
 const OF_REDRIVE: ReadonlySet<string> = new Set(["group", "topic"]);
 const OF_SKIP: ReadonlySet<string> = new Set(["group", "topic", "partition", "offset", "redriven"]);
 
-function controlIn({ control }: GatewayContext): ClusterControl {
+export function controlIn({ control }: GatewayContext, what = "consumer groups"): ClusterControl {
   if (control !== undefined) return control;
-  throw new ProglogError("UNKNOWN_METHOD", "this server has no consumer groups");
+  throw new ProglogError("UNKNOWN_METHOD", `this server has no ${what}`);
 }
 
 /** `GET /v1/groups?prefix=&after=&limit=`: the groups by name, with their lag. */
@@ -131,7 +131,7 @@ export function snakeCased(answer: object): object {
   );
 }
 
-async function readFields(
+export async function readFields(
   { limits }: GatewayContext,
   exchange: Exchange,
   known: ReadonlySet<string>,
@@ -143,7 +143,7 @@ async function readFields(
   return object;
 }
 
-function textIn(body: JsonObject, name: string): string {
+export function textIn(body: JsonObject, name: string): string {
   const value = fieldOf(body, name);
   if (typeof value === "string") return value;
   throw invalid(`"${name}" must be a string, not ${describe(value)}`);

@@ -1,6 +1,6 @@
 /** The part of the OpenAPI document about consumer groups. */
 import { CONSUMER_ORDERS } from "../api/index.ts";
-import { inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
+import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
 import type { Json } from "./openapi-parts.ts";
 
 const nullableOffset = { ...WHOLE, type: ["integer", "null"] } as const;
@@ -21,10 +21,6 @@ const laneFigures = {
 } as const;
 
 /** An object that has all of its properties. */
-function complete(properties: Json): Json {
-  return { type: "object", required: Object.keys(properties), properties };
-}
-
 const groupFields = {
   name: { type: "string" },
   kind: { description: "The clients that use the name.", enum: ["consumer", "kafka"] },

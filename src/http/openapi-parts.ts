@@ -19,6 +19,11 @@ export function ref(name: string): { readonly $ref: string } {
 
 export type Json = Readonly<Record<string, unknown>>;
 
+/** An object whose properties are all required. */
+export function complete(properties: Json): Json {
+  return { type: "object", required: Object.keys(properties), properties };
+}
+
 /** The header of errors that changed nothing. */
 export const NOT_APPENDED: Json = {
   [NOT_APPENDED_HEADER]: { $ref: "#/components/headers/NotAppended" },

@@ -9,6 +9,7 @@ import type { Json } from "./openapi-parts.ts";
 import { SEARCH_SCHEMAS, searchOperation } from "./openapi-search.ts";
 import { STATUS_PATHS, STATUS_SCHEMAS } from "./openapi-status.ts";
 import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./openapi-topics.ts";
+import { TRANSACTION_PATHS, TRANSACTION_SCHEMAS } from "./openapi-transactions.ts";
 import { WORK_PATHS, WORK_SCHEMAS } from "./openapi-work.ts";
 import { PARTITIONS_HEADER } from "./origin.ts";
 
@@ -344,6 +345,7 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   ...TOPIC_SCHEMAS,
   ...STATUS_SCHEMAS,
   ...GROUP_SCHEMAS,
+  ...TRANSACTION_SCHEMAS,
   ...WORK_SCHEMAS,
 };
 
@@ -565,6 +567,7 @@ export const OPENAPI: Json = {
     { name: "Topics", description: "Create, change and delete topics." },
     { name: "Cluster", description: "The servers of the cluster." },
     { name: "Consumer groups", description: "The groups of Kafka clients." },
+    { name: "Transactions", description: "The open transactions of Kafka's producers." },
     { name: "Operations", description: "Health and metrics." },
   ],
   paths: {
@@ -578,6 +581,7 @@ export const OPENAPI: Json = {
     ...TOPIC_PATHS,
     ...STATUS_PATHS,
     ...GROUP_PATHS,
+    ...TRANSACTION_PATHS,
     ...WORK_PATHS,
     "/healthz": { get: getHealth },
     "/readyz": { get: getReadiness },

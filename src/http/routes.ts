@@ -34,6 +34,7 @@ import {
   getTopics,
   getTotals,
 } from "./topic-routes.ts";
+import { abortTransaction, listTransactions } from "./transactions.ts";
 import { work } from "./work.ts";
 
 export type Handler = (context: GatewayContext, exchange: Exchange) => Promise<void> | void;
@@ -62,6 +63,8 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/v1/groups/delete", { POST: deleteGroup }],
   ["/v1/groups/redrive", { POST: redriveGroup }],
   ["/v1/groups/skip", { POST: skipRecord }],
+  ["/v1/transactions", { GET: listTransactions }],
+  ["/v1/transactions/abort", { POST: abortTransaction }],
   ["/v1/work", { POST: work }],
   ["/healthz", { GET: getHealth }],
   ["/readyz", { GET: getReadiness }],
@@ -74,6 +77,7 @@ export const TOPIC_CHANGES: ReadonlySet<Handler> = new Set<Handler>([
   createTopic,
   changeTopic,
   deleteTopic,
+  abortTransaction,
 ]);
 
 export function handlerOf(route: Route, method: string): Handler | undefined {

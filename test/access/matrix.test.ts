@@ -54,7 +54,8 @@ const NEEDS: readonly (readonly [RegExp, Need])[] = [
     "use",
   ],
   [/^(GET|HEAD) \/v1\/(groups(\/describe)?|topics\/readers)$/, "see groups"],
-  [/^(GET|HEAD) \/(metrics|v1\/status)$/, "monitor"],
+  [/^(GET|HEAD) \/(metrics|v1\/status|v1\/transactions)$/, "monitor"],
+  [/^POST \/v1\/transactions\/abort$/, "administer"],
   [/^(GET|HEAD) \/(healthz|readyz|v1\/permissions)$/, "nothing"],
 ];
 

@@ -369,7 +369,13 @@ const ROWS: Record<
   monitor: {
     allowed: ["ops", "watcher"],
     // The topic of a query does not change what is checked.
-    attempts: [http("GET /metrics"), http("GET /metrics?topic=orders"), http("GET /v1/status")],
+    attempts: [
+      http("GET /metrics"),
+      http("GET /metrics?topic=orders"),
+      http("GET /v1/status"),
+      http("GET /v1/transactions"),
+      control("ListTransactions", { inTopic: "orders", limit: 0 }),
+    ],
   },
   administerCluster: {
     allowed: ["ops"],
@@ -379,6 +385,8 @@ const ROWS: Record<
       control("TransferLeadership", { to: "unknown" }),
       control("AddMember", { name: "unknown" }),
       control("RemoveMember", { name: "unknown", force: false }),
+      control("AbortTransaction", { transactionalId: "unknown" }),
+      http("POST /v1/transactions/abort", { transactional_id: "unknown" }),
     ],
   },
   backup: {

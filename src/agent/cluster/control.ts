@@ -33,6 +33,7 @@ import * as limits from "../limits.ts";
 import type { AppendDrain } from "./append-drain.ts";
 import { replicasSeen } from "./gossip-tags.ts";
 import { changeOrTimeout, transferTo } from "./leadership-transfer.ts";
+import { listOpen } from "./open-transactions.ts";
 import { OwnRemoval } from "./removals.ts";
 
 export interface AgentControlDeps {
@@ -124,6 +125,11 @@ export class AgentControl implements ClusterControl {
     DeleteGroup: (request, access) => this.#groups.delete(request, access),
     RedriveGroup: (request, access) => this.#groups.redrive(request, access),
     SkipRecord: (request, access) => this.#groups.skip(request, access),
+    ListTransactions: (request) =>
+      listOpen(this.#deps.replica.transactions.list("open"), request, this.#clock.now()),
+    AbortTransaction: async (request) => ({
+      aborted: await this.#deps.replica.transactions.abort(request, {}),
+    }),
   };
 
   constructor(deps: AgentControlDeps) {

@@ -40,6 +40,7 @@ const TABLE_ADVICE: Readonly<Record<string, string>> = {
   partitions: "Delete topics that are not used.",
   producer_batches: "Use fewer idempotent producers, or let each write to fewer partitions.",
   erased_ranges: "Delete old records, or shorten the retention.",
+  open_transactions: "End transactions sooner: proglog transaction list shows the oldest.",
   consumer_lanes: "Repair the handlers that fail: proglog group list shows their waiting keys.",
   consumer_polls: "Stop workers that are not needed.",
 };
@@ -243,6 +244,14 @@ function* ofClients({ readings }: ServerFacts): Warnings {
       "table-nearly-full",
       `${Math.floor(value * 100)} % of the table ${table} is in use. When it is full, the requests of its largest user are rejected.`,
       TABLE_ADVICE[table] ?? DELETE_GROUPS,
+    );
+  }
+  const openMs = readings.sum("transaction_oldest_age_seconds") * 1_000;
+  if (openMs > limits.transactionLongMs) {
+    yield warning(
+      "transaction-open",
+      `A transaction has been open for ${duration(openMs)}, and holds back the readers of its partitions.`,
+      "proglog transaction list shows it. If its producer is gone, end it with proglog transaction abort.",
     );
   }
   const stuck = worstGroup(

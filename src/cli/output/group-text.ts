@@ -150,7 +150,7 @@ function commandLine(verb: string, options: string, argument: string | undefined
 }
 
 /** In the largest unit of which there are at least two. */
-function duration(ms: number): string {
+export function duration(ms: number): string {
   const seconds = Math.ceil(ms / 1_000);
   if (seconds < 120) return `${seconds}s`;
   if (seconds < 2 * 3_600) return `${Math.floor(seconds / 60)}m`;

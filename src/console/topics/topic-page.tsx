@@ -20,6 +20,7 @@ import { usePoll } from "../state/poll.ts";
 import { hrefOf, useRoute } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import { type TopicPermissions, usePermissions } from "../state/session.ts";
+import { OpenTransaction } from "./open-transaction.tsx";
 import { Partitions, Readers, Settings } from "./topic-tabs.tsx";
 import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./totals.ts";
 
@@ -88,6 +89,7 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
     <>
       {header}
       <Problem error={error ?? permissions.error} />
+      {data && name !== DEFAULT_TOPIC && <OpenTransaction topic={name} />}
       <dl class="stats">
         <Stat label="Records">{totals && formatCount(totals.records)}</Stat>
         <Stat label="Size">{totals && formatBytes(totals.sizeBytes)}</Stat>

@@ -101,6 +101,8 @@ const CLUSTER: Readonly<Record<ControlMethodName, Operation>> = {
   DeleteGroup: "changeGroup",
   RedriveGroup: "changeGroup",
   SkipRecord: "changeGroup",
+  ListTransactions: "monitor",
+  AbortTransaction: "administerCluster",
 };
 
 /** Services whose methods are all the same operation. */
@@ -136,6 +138,8 @@ const ROUTES: Readonly<Record<string, Operation>> = {
   "POST /v1/groups/delete": "changeGroup",
   "POST /v1/groups/redrive": "changeGroup",
   "POST /v1/groups/skip": "changeGroup",
+  "GET /v1/transactions": "monitor",
+  "POST /v1/transactions/abort": "administerCluster",
   "GET /metrics": "monitor",
   "GET /healthz": "connect",
   "GET /readyz": "connect",

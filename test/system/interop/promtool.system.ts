@@ -64,6 +64,7 @@ interface Expected {
 /**
  * An hour of two servers: one is healthy; the other fails one call in ten, and its disk fills up. Two of
  * five consumer groups do not catch up, one has a stuck record, one has dead letters, and one table is nearly full.
+ * A transaction stays open; in another cluster, only a server that is behind shows one.
  * Of four other clusters with an archive, one cannot write it, and the leader of one has none.
  */
 function rulesTest(): unknown {
@@ -124,6 +125,10 @@ function rulesTest(): unknown {
           series(gaugeOf("oldest_age_seconds", "working"), steady(510)),
           series(gaugeOf("dead_records", "slow"), steady(3)),
           series(gaugeOf("dead_records", "working"), "3x20 0x40"),
+          series(`proglog_transaction_oldest_age_seconds{${well}}`, steady(180)),
+          series(`proglog_transaction_oldest_age_seconds{${ill}}`, steady(180)),
+          series('proglog_transaction_oldest_age_seconds{instance="well",job="cut"}', steady(0)),
+          series('proglog_transaction_oldest_age_seconds{instance="ill",job="cut"}', "0+60x60"),
           series(`proglog_table_used_ratio{${well},table="partitions"}`, steady(0.85)),
           series(`proglog_table_used_ratio{${ill},table="partitions"}`, steady(0.8)),
           series(`proglog_table_used_ratio{${well},table="group_offsets"}`, steady(0.79)),
@@ -147,6 +152,9 @@ function rulesTest(): unknown {
           alert("ProglogConsumerGroupBehind", [behind("stopped", 7), behind("slow", 250)]),
           alert("ProglogConsumerStuck", [
             about("stopped", "has not finished a record of orders for 30m 0s"),
+          ]),
+          alert("ProglogTransactionOpen", [
+            ofJob("proglog", "A transaction has been open for 3m 0s, and holds readers back"),
           ]),
           alert("ProglogConsumerDeadLetters", [about("slow", "has 3 dead letters of orders")]),
           alert("ProglogTableNearlyFull", [

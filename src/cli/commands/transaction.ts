@@ -1,0 +1,84 @@
+import type { Command } from "commander";
+import { printable, ProglogError } from "../../base/index.ts";
+import type { ListedTransaction } from "../../base/index.ts";
+import { topicOption, wholeNumber } from "../client-options.ts";
+import { addOperatorCommand, clientOf } from "../operator.ts";
+import type { OperatorOptions } from "../operator.ts";
+import { duration, NONE } from "../output/group-text.ts";
+import { notice } from "../output/notice.ts";
+import { table } from "../output/table.ts";
+import type { Context, Run } from "../run.ts";
+
+const HEADINGS = ["transactional id", "age", "timeout", "owner", "first index", "readers stop at"];
+/** In a row of the table. */
+const PARTITIONS_SHOWN = 3;
+
+type TransactionOptions = OperatorOptions & {
+  readonly firstIndex?: number;
+};
+
+export function define(command: Command, run: Run): void {
+  command.addHelpText(
+    "after",
+    "\nReaders of a partition stop at the first record of an open transaction, until that ends.\n" +
+      "With an access list, list needs the permission monitor, and abort needs administer for default.",
+  );
+  const place = { parent: command, run };
+  addOperatorCommand(place, "list", "list the open transactions, the oldest first", list).addOption(
+    topicOption("only transactions with records in this topic"),
+  );
+  addOperatorCommand(place, "abort", "abort an open transaction, and fence its producer", abort)
+    .argument("<id>", "transactional id")
+    .option(
+      "--first-index <index>",
+      "abort only the transaction with this first index, not a later one",
+      wholeNumber(1),
+    );
+}
+
+/** Prints one JSON object for each transaction, or a table. */
+async function list(context: Context, options: TransactionOptions): Promise<void> {
+  const { signal, json, out } = context;
+  await using cluster = clientOf(context, options);
+  const request = { inTopic: options.topic ?? "", limit: 0 };
+  const { transactions, total } = await cluster.ask("ListTransactions", request, { signal });
+  const where = options.topic === undefined ? "" : ` with records in ${printable(options.topic)}`;
+  if (json) for (const transaction of transactions) out.json(transaction);
+  else if (total === 0) out.line(`there are no open transactions${where}`);
+  else out.line(table([HEADINGS, ...transactions.map(rowOf)]));
+  if (total > transactions.length) {
+    notice(context, `these are the oldest ${transactions.length} of ${total} open transactions`);
+  }
+}
+
+function rowOf(transaction: ListedTransaction): string[] {
+  const { transactionalId, ageMs, timeoutMs, owner, firstIndex, partitionCount } = transaction;
+  const places = transaction.partitions
+    .slice(0, PARTITIONS_SHOWN)
+    .map(({ topic, partition, firstOffset }) => `${topic}/${partition} at ${firstOffset}`);
+  const more = partitionCount > places.length ? ` and ${partitionCount - places.length} more` : "";
+  return [
+    ...[transactionalId, duration(ageMs), duration(timeoutMs), owner || NONE],
+    ...[String(firstIndex), places.join(", ") + more || NONE],
+  ];
+}
+
+async function abort(
+  context: Context,
+  options: TransactionOptions,
+  [transactionalId = ""]: readonly string[],
+): Promise<void> {
+  const { signal, json, out } = context;
+  await using cluster = clientOf(context, options);
+  const { firstIndex } = options;
+  const request = { transactionalId, firstIndex };
+  const { aborted } = await cluster.ask("AbortTransaction", request, { signal });
+  const name = printable(transactionalId);
+  if (!aborted) {
+    const which = firstIndex === undefined ? "" : ` with the first index ${firstIndex}`;
+    const text = `${name} has no open transaction${which}: proglog transaction list shows the open ones`;
+    throw new ProglogError("INVALID_ARGUMENT", text);
+  }
+  if (json) out.json({ aborted: transactionalId });
+  else out.line(`the transaction of ${name} was aborted`);
+}
