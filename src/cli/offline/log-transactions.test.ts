@@ -1,0 +1,62 @@
+/** A data directory in which a server has left transactions, without a server. */
+import assert from "node:assert/strict";
+import { join } from "node:path";
+import { test } from "node:test";
+import type { TestContext } from "node:test";
+import { TransactionRig } from "../../../test/log/transaction-rig.ts";
+import { makeFolder } from "../../../test/support/program.ts";
+import { runCli } from "../../../test/support/server.ts";
+import { openLog } from "../../embedded/index.ts";
+import type { EmbeddedLog } from "../../embedded/index.ts";
+
+/** The records 0 (aborted), 1 and 2 (committed after a record of `default`), and 3 (open). */
+async function makeLog(t: TestContext): Promise<string> {
+  const dataDir = join(makeFolder(t), "data");
+  await using log = await openLog(dataDir, { freeBytesMin: 0, fsync: false });
+  const rig = new TransactionRig(log.engine);
+  rig.create("a");
+  rig.init("x");
+  rig.add("x", "a/0");
+  rig.produce("x", "a/0", 1, 1);
+  rig.end("x", "abort");
+  rig.produce(undefined, "a/0", 1, 1);
+  rig.produce("x", "a/0", 1, 1);
+  await log.append([{ value: "plain" }]);
+  rig.end("x", "commit");
+  rig.produce("x", "a/0", 1, 1);
+  await log.engine.sync();
+  return dataDir;
+}
+
+async function valuesOf(log: EmbeddedLog): Promise<string[]> {
+  const values: string[] = [];
+  for await (const { value } of log.topic("a").records())
+    values.push(String(value && Buffer.from(value)));
+  return values;
+}
+
+test("openLog reads committed records, and a truncated commit leaves its transaction open", async (t) => {
+  await using log = await openLog(await makeLog(t), { freeBytesMin: 0, fsync: false });
+  assert.deepEqual(await valuesOf(log), ["1", "2"]);
+  for (const offset of [0, 1, 5]) {
+    await assert.rejects(log.topic("a").read(offset), { code: "OFFSET_OUT_OF_RANGE" });
+  }
+  await log.topic("a").erase(5);
+  await log.truncateBack(0);
+  assert.deepEqual(await valuesOf(log), ["1"]);
+});
+
+test("dump describes the entries of transactions, and verify counts the open ones", async (t) => {
+  const dataDir = await makeLog(t);
+  const { stdout } = await runCli(["log", "dump", dataDir, "--records"]);
+  const lines = stdout.split("\n").filter((line) => line.includes('"type":"transaction"'));
+  const entries = lines.map((line) => JSON.parse(line) as Record<string, unknown>);
+  assert.deepEqual(
+    entries.map((each) => [each["change"], each["transactional_id"], each["producer_id"]].join()),
+    ["init,x,3", "add,x,3", "end,x,3", "end,x,3"],
+  );
+  assert.match(lines[2] ?? "", /"result":"abort".*"first_offset":0.*"topic":"a".*"marker":"abort"/);
+  const verified = await runCli(["log", "verify", dataDir]);
+  assert.equal(verified.code, 0, verified.stdout);
+  assert.match(verified.stdout, /open.transactions"?: ?1/);
+});
