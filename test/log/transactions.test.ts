@@ -205,3 +205,17 @@ test("erasure takes aborted records from the disk, and leaves markers", async ()
   assert.deepEqual(await rig.read("a/0", "uncommitted"), [ERASED, "abort"]);
   await rig.check();
 });
+
+test("the offsets in entries of transactions do not count as removed records", async (t) => {
+  const { disk, rig } = await start();
+  for (let round = 0; round < 6; round++) {
+    rig.addOffsets("x", new Uint8Array(200));
+    rig.end("x", "abort");
+    await rig.commit();
+  }
+  assert.ok(rig.log.segmentCount > 1);
+  const opened = t.mock.method(disk, "open");
+  await rig.log.reclaim();
+  assert.ok(!opened.mock.calls.some(({ arguments: [path] }) => path.includes("rewrite")));
+  assert.equal(rig.log.reclaimStatus.reclaimableBytes, 0);
+});

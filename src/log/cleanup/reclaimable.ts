@@ -48,7 +48,8 @@ export async function removedBytesIn(
   const share = shareBelow(lowestOffset, segment.start.offset, next.start.offset);
   const { knownBytes, keptBytes } = await topicBytesBetween(before, after, topics);
   // Topics that are missing from an incomplete table may exist.
-  const mayGo = topics.isIncomplete ? knownBytes : inTopics;
+  const inHeads = after.transactions.headBytes - before.transactions.headBytes;
+  const mayGo = topics.isIncomplete ? knownBytes : inTopics - inHeads;
   return Math.max(0, inDefault) * share + Math.max(0, mayGo - keptBytes);
 }
 

@@ -10,7 +10,6 @@ import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { topicsIn } from "../topics/log-state.ts";
-import { oldestOpenIn } from "../topics/topic-table.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
 import type { AbortedRanges } from "./aborted-ranges.ts";
 import { Indexes } from "./indexes.ts";
@@ -316,8 +315,8 @@ export class Segment {
    */
   async oldestOpenIndex(): Promise<number> {
     if (this.#oldestOpenIndex === undefined) {
-      const side = await this.readSide();
-      this.#oldestOpenIndex = side ? (oldestOpenIn(topicsIn(side.state)) ?? Infinity) : 0;
+      const before = await this.topicsBefore();
+      this.#oldestOpenIndex = before ? (before.transactions.oldestOpenIndex ?? Infinity) : 0;
     }
     return this.#oldestOpenIndex;
   }

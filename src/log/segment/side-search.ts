@@ -4,8 +4,9 @@ import { decodeSideHead, SIDE_HEAD_BYTES } from "../format/side-file.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import { hasTopics, STATE_HEAD_BYTES } from "../topics/log-state.ts";
-import { readTopicRow, TOPIC_ROWS, topicRowCount } from "../topics/topic-table.ts";
+import { readTopicRow, TOPIC_ROWS, topicRowCount, transactionsIn } from "../topics/topic-table.ts";
 import type { TopicRow } from "../topics/topic-table.ts";
+import type { TransactionSummary } from "../topics/transaction-table.ts";
 
 /** The bytes that one step of the search reads. */
 const BLOCK_BYTES = 4096;
@@ -93,6 +94,10 @@ export class TopicRows {
   constructor(topics: Uint8Array) {
     this.#topics = topics;
     this.count = topics.length === 0 ? 0 : topicRowCount(topics);
+  }
+
+  get transactions(): TransactionSummary {
+    return transactionsIn(this.#topics);
   }
 
   at(row: number): PartitionId & TopicRow {

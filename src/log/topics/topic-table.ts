@@ -23,10 +23,10 @@ import {
   partsIn,
 } from "../format/topic-entry.ts";
 import type { LostEnd, PartitionId, Removal, TopicChange } from "../format/topic-entry.ts";
-import { decodeTransaction } from "../format/transaction-entry.ts";
 import * as limits from "../limits.ts";
 import { Erasures, erasuresStart } from "./erasures.ts";
-import { oldestOpenAtEnd, TransactionTable } from "./transaction-table.ts";
+import { summaryAtEnd, TransactionTable } from "./transaction-table.ts";
+import type { TransactionSummary } from "./transaction-table.ts";
 
 /** A partition of a topic. It shows the row in the table, and the last one after a deletion. */
 export class Partition implements PartitionId {
@@ -235,7 +235,7 @@ export class TopicTable implements SideState {
       this.#applyParts(entry);
       if (type !== ENTRY_TYPE.transaction) return;
       const exists = (id: PartitionId): boolean => this.#rowOf(id) !== undefined;
-      this.transactions.apply(decodeTransaction(payload), entry, exists);
+      this.transactions.apply(entry, exists);
     } else if (type === ENTRY_TYPE.topic) {
       this.#change(decodeTopicChange(payload), index);
     } else if (type === ENTRY_TYPE.removal) {
@@ -533,12 +533,12 @@ export function flagsOfTable(bytes: Uint8Array): {
   };
 }
 
-/** The first index of the oldest open transaction in an encoded table. */
-export function oldestOpenIn(bytes: Uint8Array): number | undefined {
+/** The summary of the transactions in an encoded table. */
+export function transactionsIn(bytes: Uint8Array): TransactionSummary {
   const { hasErasures, hasTransactions } = flagsOfTable(bytes);
-  if (!hasTransactions) return undefined;
+  if (!hasTransactions) return { headBytes: 0, oldestOpenIndex: undefined };
   const end = hasErasures ? erasuresStart(bytes) : bytes.length;
-  return oldestOpenAtEnd(bytes.subarray(0, end));
+  return summaryAtEnd(bytes.subarray(0, end));
 }
 
 /** The number of partitions in an encoded table. */

@@ -20,7 +20,7 @@ import {
 } from "../format/transaction-entry.ts";
 import type { TransactionChange } from "../format/transaction-entry.ts";
 import * as limits from "../limits.ts";
-import { oldestOpenIn, TopicTable } from "./topic-table.ts";
+import { TopicTable, transactionsIn } from "./topic-table.ts";
 import { encodeEnd, successorOf } from "./transaction-end.ts";
 import type { TransactionRow } from "./transaction-table.ts";
 
@@ -43,7 +43,10 @@ function newTable(partitions = 2) {
     };
     for (const each of [table, copy]) each.apply(entry);
     assert.deepEqual(copy.encode(), table.encode());
-    assert.equal(oldestOpenIn(table.encode()), table.transactions.oldestOpenIndex);
+    assert.equal(
+      transactionsIn(table.encode()).oldestOpenIndex,
+      table.transactions.oldestOpenIndex,
+    );
     return index;
   };
   const change = (head: TransactionChange): number =>

@@ -11,20 +11,17 @@ import {
   textFieldBytes,
 } from "../../base/index.ts";
 import type { Entry, ProducerIdentity, TransactionResult } from "../../base/index.ts";
-import { offsetsOf } from "../format/topic-entry.ts";
+import { offsetsOf, partsStart } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import {
+  decodeTransaction,
   NEW_PRODUCER_ID,
   readPartition,
   readProducer,
   writePartition,
   writeProducer,
 } from "../format/transaction-entry.ts";
-import type {
-  TransactionChange,
-  TransactionEnd,
-  TransactionInit,
-} from "../format/transaction-entry.ts";
+import type { TransactionEnd, TransactionInit } from "../format/transaction-entry.ts";
 import { PartitionMap } from "./partition-map.ts";
 
 /** The row of a transactional id. Later entries change it in place. */
@@ -114,6 +111,7 @@ export class TransactionTable {
   readonly #ids = new Shares();
   readonly #idBytes = new Shares();
   readonly #openBytes = new Shares();
+  #headBytes = 0;
 
   /** Whether the log has never had a transactional id. */
   get isEmpty(): boolean {
@@ -172,7 +170,9 @@ export class TransactionTable {
   }
 
   /** Applies the head of an entry, after its parts. `exists` is false for unknown partitions. */
-  apply(change: TransactionChange, entry: Place, exists: (id: PartitionId) => boolean): void {
+  apply(entry: Entry, exists: (id: PartitionId) => boolean): void {
+    const change = decodeTransaction(entry.payload);
+    this.#headBytes += partsStart(entry);
     if (change.kind === "init") {
       this.#init(change, entry.index);
       return;
@@ -335,6 +335,7 @@ export class TransactionTable {
       writer.u64(producer.id);
       writeOpen(writer, open as Open);
     }
+    writer.u64(this.#headBytes);
     writer.u64(this.oldestOpenIndex ?? 0);
     writer.u32(length);
     return writer.finish();
@@ -355,6 +356,7 @@ export class TransactionTable {
     const holds: OpenPartition[] = [];
     for (let left = reader.u32(); left > 0; left--) this.#restoreOpen(reader, holds);
     reader.end();
+    this.#headBytes = summaryAtEnd(bytes).headBytes;
     holds.sort((a, b) => a.firstOffset - b.firstOffset);
     for (const each of holds) this.#countsFrom(each, each.firstOffset).holds.add(each);
     return bytes.length - length;
@@ -379,21 +381,30 @@ export class TransactionTable {
   clear(): void {
     for (const each of [this.#byId, this.#byProducer, this.#open, this.#counts]) each.clear();
     for (const each of [this.#ids, this.#idBytes, this.#openBytes]) each.clear();
+    this.#headBytes = 0;
   }
 }
 
 /** A row without its two texts. */
 const ROW_BYTES = 25;
 const COUNTS_BYTES = 28;
-/** The first index of the oldest open transaction u64 (0: none) · length of the table u32. */
-const TRAILER_BYTES = 12;
+/** The two numbers of `TransactionSummary`, u64 (0: none) · length of the table u32. */
+const TRAILER_BYTES = 20;
 const RESULTS = [undefined, "abort", "commit"] as const;
 /** No producer has the id 0. */
 const NO_PRODUCER: ProducerIdentity = { id: 0, epoch: 0 };
 
-/** The first index of the oldest open transaction in the table at the end of `bytes`. */
-export function oldestOpenAtEnd(bytes: Uint8Array): number | undefined {
-  return getU64(bytes, bytes.length - TRAILER_BYTES) || undefined;
+/** What an encoded table says without being decoded. */
+export interface TransactionSummary {
+  /** The size of the heads of all entries so far, which no removal of records gives back. */
+  readonly headBytes: number;
+  readonly oldestOpenIndex: number | undefined;
+}
+
+/** The summary of the table at the end of `bytes`. */
+export function summaryAtEnd(bytes: Uint8Array): TransactionSummary {
+  const at = bytes.length - TRAILER_BYTES;
+  return { headBytes: getU64(bytes, at), oldestOpenIndex: getU64(bytes, at + 8) || undefined };
 }
 
 function resolved(producer: ProducerIdentity, index: number): ProducerIdentity {
