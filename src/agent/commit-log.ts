@@ -15,7 +15,10 @@ import type {
 import { findPartition } from "../service/index.ts";
 import type { ListedTopic, PartitionReader, Topics } from "../service/index.ts";
 
-type Reads = Omit<PartitionReader, "topic" | "topicId" | "partition" | "erasures" | "isErased">;
+type Reads = Omit<
+  PartitionReader,
+  "topic" | "topicId" | "partition" | "erasures" | "isErased" | "stableOffset"
+>;
 type Calls = Pick<Topics, "append" | "appendBatch" | "createProducer" | "readBarrier" | "servers">;
 type CommittedTopic = Omit<ListedTopic, "partitionCount">;
 
@@ -28,6 +31,8 @@ export interface CommitLog
   readonly topicEpoch?: number | undefined;
   /** Another number after each erasure of records. Batches that were read before may have them. */
   readonly erasures?: number;
+  /** Reads are empty from here on. It is below the high watermark while a transaction is open. */
+  readonly stableOffset?: number;
   /**
    * A partition of a topic besides `default`; undefined if this server does not know it, or not yet.
    * The same object as long as the topic exists.
@@ -63,6 +68,10 @@ class PartitionLog implements CommitLog {
 
   get highWatermark(): number {
     return this.#reader.highWatermark;
+  }
+
+  get stableOffset(): number {
+    return this.#reader.stableOffset;
   }
 
   get erasures(): number {
