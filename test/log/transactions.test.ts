@@ -5,6 +5,7 @@ import { FaultDisk } from "../../sim/disk/index.ts";
 import { seededRandom } from "../../src/base/index.ts";
 import type { TopicSettings } from "../../src/base/index.ts";
 import type { LogOptions, Removal } from "../../src/log/index.ts";
+import { ManualClock } from "./manual-clock.ts";
 import { runTransactions } from "./transaction-program.ts";
 import { ERASED, GAP, TransactionRig } from "./transaction-rig.ts";
 import { DIRECTORY, openOn, prepare } from "./workload.ts";
@@ -173,10 +174,14 @@ test("retention stops at the stable offset, and continues after the end", async 
   const offsetsOf = (removals: readonly Removal[] = []): number[] =>
     removals.filter(({ topicId }) => topicId === 2).map(({ offset }) => offset);
   for (const settings of [{ "retention.ms": "1" }, { "retention.bytes": "0" }]) {
-    const { rig } = await start({}, settings);
+    const clock = new ManualClock();
+    clock.advance(Date.UTC(2026, 5, 2) - clock.now());
+    const { rig } = await start({ clock }, settings);
+    // Times count only after the clock has run for a while without a jump.
+    clock.advance(10);
     const { log } = rig;
     const planned = async (): Promise<number[]> => {
-      const nowMs = log.lastAppendedAt + 3_600_000;
+      const nowMs = clock.now();
       const cut = await log.planTotalCut({ bytesMax: 1, cutIndex: 0 });
       const plans = [await log.planTopicRemovals(nowMs), await log.planBatchRemovals(nowMs)];
       return [...plans, cut?.removals].map((each) => offsetsOf(each)[0] ?? 0);
