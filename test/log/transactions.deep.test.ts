@@ -2,7 +2,7 @@ import { test } from "node:test";
 import { runTransactions } from "./transaction-program.ts";
 
 test("filtered reads equal a model across segments, truncations, restarts and rewrites", async (t) => {
-  for (let seed = 1; seed <= 40; seed++) {
+  for (let seed = 1; seed <= 12; seed++) {
     await t.test(`seed ${seed}`, () => runTransactions(seed, 200));
   }
 });

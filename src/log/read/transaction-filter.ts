@@ -14,7 +14,6 @@ import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
-import type { ReadBatchesOptions } from "./reader.ts";
 
 /** A stored batch with its offsets, and the index of its entry. */
 export interface PlacedBatch extends OffsetRange {
@@ -51,7 +50,10 @@ export interface FilterDeps {
   /** The committed topics. */
   readonly table: TopicTable;
   /** Consecutive batches of the partition, as they are stored. */
-  readonly read: (offset: number, options: ReadBatchesOptions) => Promise<readonly PlacedBatch[]>;
+  readonly read: (
+    offset: number,
+    options: { maxBytes: number; limitOffset: number },
+  ) => Promise<readonly PlacedBatch[]>;
 }
 
 /**

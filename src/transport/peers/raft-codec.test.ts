@@ -175,7 +175,7 @@ describe("the format of messages between replicas", () => {
       changed[at] = value;
       assert.throws(() => codec.decode(changed, ENDS), { code: "UNSUPPORTED_FORMAT" });
     }
-    const entries = [{ ...recordsEntry(1, 1), type: 9 as never }];
+    const entries = [{ ...recordsEntry(1, 1), type: 42 as never }];
     const fetched = bytesOf({ kind: "fetchedEntries", ...ENDS, request: 1, entries });
     const [unknown] = bodiesOf(fetched);
     assert.throws(() => codec.decode(unknown as never, ENDS), { code: "UNSUPPORTED_FORMAT" });
