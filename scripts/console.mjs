@@ -1,6 +1,6 @@
 /**
  * Builds the console into `console/`: `index.html`, and `assets/` with a hash in each name, so that
- * browsers can keep them for ever. Each asset also has a copy that is compressed with gzip.
+ * browsers can keep them for ever. They are compressed with gzip.
  */
 import * as fs from "node:fs";
 import * as path from "node:path";
@@ -32,7 +32,6 @@ export async function buildConsole(dist) {
   });
   let page = fs.readFileSync(path.join(source, "index.html"), "utf8");
   for (const { path: file, contents } of result.outputFiles) {
-    write(file, contents);
     write(`${file}.gz`, gzipSync(contents, { level: 9 }));
     const name = path.basename(file);
     page = page.replace(`"${name.replace(/-\w+\./, ".")}"`, `"/console/assets/${name}"`);

@@ -3,18 +3,19 @@ import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
+import { gzipSync } from "node:zlib";
 import { codeOf, HttpServer, messageOf } from "../../test/support/http-call.ts";
 import { makeFolder } from "../../test/support/program.ts";
 
 const BROWSER = "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8";
 const JAVA = "text/html, image/gif, image/jpeg, *; q=.2, */*; q=.2";
+const PACKED = gzipSync("script");
 const SCRIPT = "/console/assets/console-1A.js";
 
 function build(directory: string): void {
   mkdirSync(join(directory, "assets"), { recursive: true });
   writeFileSync(join(directory, "index.html"), "page");
-  writeFileSync(join(directory, "assets", "console-1A.js"), "script");
-  writeFileSync(join(directory, "assets", "console-1A.js.gz"), "smaller");
+  writeFileSync(join(directory, "assets", "console-1A.js.gz"), PACKED);
 }
 
 function start(t: TestContext): Promise<HttpServer> {
@@ -48,7 +49,7 @@ describe("the files of the console", () => {
   test("an asset is immutable, and compressed if the client accepts that", async (t) => {
     await using server = await start(t);
     const packed = await server.get(SCRIPT, { "accept-encoding": "br, GZIP;q=0.5" });
-    assert.deepEqual([packed.text, packed.headers["content-encoding"]], ["smaller", "gzip"]);
+    assert.deepEqual([packed.text, packed.headers["content-encoding"]], [String(PACKED), "gzip"]);
     assert.equal(packed.headers["content-type"], "text/javascript; charset=utf-8");
     assert.match(packed.headers["cache-control"] ?? "", /immutable/);
     assert.equal(packed.headers.vary, "Accept-Encoding");

@@ -4,6 +4,7 @@ import { readdir, readFile, stat } from "node:fs/promises";
 import type { IncomingMessage } from "node:http";
 import { extname, join, sep } from "node:path";
 import { fileURLToPath } from "node:url";
+import { gunzipSync } from "node:zlib";
 import { quote } from "../api/index.ts";
 import { ProglogError, withFields } from "../base/index.ts";
 import { declaredLength } from "./body.ts";
@@ -24,7 +25,7 @@ const TYPES: Readonly<Record<string, string>> = {
   ".svg": "image/svg+xml",
 };
 
-/** The build writes a compressed copy beside each asset. */
+/** The package has the assets only in compressed form. */
 const GZIP_SUFFIX = ".gz";
 
 const SECURITY_HEADERS: Headers = {
@@ -132,11 +133,15 @@ async function readFiles(given: string | undefined): Promise<Files> {
   const directory = given ?? fileURLToPath(new URL("../../dist/console", import.meta.url));
   await stat(join(directory, PAGE));
   const files = new Map<string, ConsoleFile>();
+  const add = (name: string, bytes: Buffer): void => {
+    const etag = `"${createHash("sha256").update(bytes).digest("base64url").slice(0, 22)}"`;
+    files.set(name.replaceAll(sep, "/"), { bytes, etag });
+  };
   for (const name of await readdir(directory, { recursive: true })) {
     if (extname(name) === "") continue;
     const bytes = await readFile(join(directory, name));
-    const etag = `"${createHash("sha256").update(bytes).digest("base64url").slice(0, 22)}"`;
-    files.set(name.replaceAll(sep, "/"), { bytes, etag });
+    add(name, bytes);
+    if (name.endsWith(GZIP_SUFFIX)) add(name.slice(0, -GZIP_SUFFIX.length), gunzipSync(bytes));
   }
   return files;
 }
