@@ -85,7 +85,11 @@ export class TopicReader {
   async read(id: PartitionId, offset: number, options: TopicReadOptions): Promise<FoundBatch[]> {
     if (offset >= options.limitOffset) return [];
     const found = new Found(offset, options);
-    const first = await this.segmentWith(id, offset);
+    // The first batch usually follows the creation of its topic closely, and a search costs several reads.
+    const first =
+      offset === 0
+        ? this.#segments.all[creationAt(this.#segments.all, id)]
+        : await this.segmentWith(id, offset);
     if (first !== undefined) await this.#readSegment(first, id, found);
     if (first !== undefined && found.wantsMore) await this.#readAfter(first, id, found);
     return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
@@ -187,18 +191,22 @@ function endsBy(before: TopicRow | undefined, offset: number): boolean {
   return before !== undefined && before.nextOffset <= offset;
 }
 
+/** The position of the segment in which a topic was created; 0 if that was deleted. */
+function creationAt(segments: readonly Segment[], { topicId }: PartitionId): number {
+  return Math.max(
+    0,
+    segments.findLastIndex(({ firstIndex }) => firstIndex <= topicId),
+  );
+}
+
 /** The last segment for which `holds` is true, if it is true for all since the topic's creation. */
 async function lastThat(
   segments: readonly Segment[],
-  { topicId }: PartitionId,
+  id: PartitionId,
   holds: (segment: Segment) => Promise<boolean>,
 ): Promise<Segment> {
   const all = [...segments];
-  // The topic was created in this segment, or in one that was deleted.
-  let low = Math.max(
-    0,
-    all.findLastIndex(({ firstIndex }) => firstIndex <= topicId),
-  );
+  let low = creationAt(all, id);
   let high = all.length - 1;
   while (low < high) {
     const middle = (low + high + 1) >>> 1;
