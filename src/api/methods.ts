@@ -26,6 +26,7 @@ export type LogMethodName =
   | "ProduceAll"
   | "ListTopics"
   | "Work"
+  | "WorkStream"
   | "Search";
 
 /**
@@ -70,6 +71,7 @@ export const LOG_METHODS: Readonly<Record<LogMethodName, LogMethod>> = Object.fr
   ProduceAll: method("ProduceAll", false, false),
   ListTopics: method("ListTopics", false, false),
   Work: method("Work", false, false),
+  WorkStream: method("WorkStream", true, true),
   Search: method("Search", false, false),
 });
 

@@ -11,6 +11,8 @@ export const produceGroupBytesMax: number = 256 * KiB;
 export const produceGroupsMs = 5_000;
 /** A stream without pending requests is closed after this time, so that the program can end. */
 export const produceGroupsIdleMs = 100;
+/** Results of workers that follow each other within this time use a stream. */
+export const workStreamIdleMs = 100;
 /** A gRPC answer: the largest record of a compressed batch, with the tags of its headers. */
 export const grpcAnswerBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** A unary call of a client, including all attempts. */

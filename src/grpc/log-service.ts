@@ -13,14 +13,12 @@ import {
   decodeListTopicsRequest,
   decodeProduceAllRequest,
   decodeSearchRequest,
-  decodeWorkRequest,
   encodeCreateProducerResponse,
   encodeGetOffsetsResponse,
   encodeGetServersResponse,
   encodeListTopicsResponse,
   encodeProduceAllResponse,
   encodeSearchResponse,
-  encodeWorkResponse,
 } from "../api/index.ts";
 import type { LogMethodName } from "../api/index.ts";
 import { ProglogError, readBatchHeader, topicEpochOf, withFields } from "../base/index.ts";
@@ -54,6 +52,7 @@ import { ProduceStream } from "./produce-stream.ts";
 import { batchAppends, recordAppends } from "./produce.ts";
 import type { AppendMethod } from "./produce.ts";
 import { spanOf } from "./watched-call.ts";
+import { answerWork, WorkStream } from "./work.ts";
 
 type Unary = handleUnaryCall<Buffer, Buffer>;
 type ServerStream = handleServerStreamingCall<Buffer, Buffer>;
@@ -74,6 +73,7 @@ export interface LogHandlers extends Record<LogMethodName, UntypedHandleCall> {
   GetOffsets: Unary;
   GetServers: Unary;
   Work: Unary;
+  WorkStream: Bidirectional;
   Search: Unary;
 }
 
@@ -96,7 +96,7 @@ export class LogService {
   readonly #work: WorkCalls;
   readonly #serversAt: LogServiceOptions["serversAt"];
   readonly #inFlight = new InFlightBytes();
-  readonly #produceStreams = new Set<ProduceStream | ProduceGroups>();
+  readonly #requestStreams = new Set<ProduceStream | ProduceGroups | WorkStream>();
   #stopped: ProglogError | undefined;
 
   constructor(tails: Tails, options: LogServiceOptions) {
@@ -151,27 +151,19 @@ export class LogService {
       GetOffsets: unary(statusOf, (request, call) => this.#getOffsets(request, call)),
       GetServers: unary(statusOf, (request, call) => this.#getServers(request, call)),
       Search: unaryCounted(statusOf, (request, call) => this.#search(request, call)),
-      Work: unaryCounted(statusOf, (request, call) => {
-        const open = openCallOf(call);
-        return this.#work.answer(decodeWorkRequest(request), {
-          access: open?.access,
-          signal: lazySignalOf(call),
-          holding: open,
-          room: open?.connection.answers,
-          encode: (response) => counted(call, encodeWorkResponse(response)),
-        });
-      }),
+      Work: unaryCounted(statusOf, (request, call) => answerWork(this.#work, request, call)),
+      WorkStream: (call) => this.#workStream(call),
     };
   }
 
   /**
-   * Ends each stream of appends once its proposed appends are answered, and rejects new calls.
+   * Ends each stream of requests once those that have begun are answered, and rejects new calls.
    * `GetServers` is still answered, so that clients find the other servers.
    */
   stop(error: ProglogError): void {
     this.#stopped = error;
     this.#work.stop(error);
-    for (const stream of this.#produceStreams) stream.stop(error);
+    for (const stream of this.#requestStreams) stream.stop(error);
   }
 
   #checkOpen(): void {
@@ -188,9 +180,9 @@ export class LogService {
       inFlight: this.#inFlight,
       statusOf: this.#statusOf,
       subjectAt: this.#subjectAt,
-      onClose: (closed) => this.#produceStreams.delete(closed),
+      onClose: (closed) => this.#requestStreams.delete(closed),
     });
-    this.#produceStreams.add(stream);
+    this.#requestStreams.add(stream);
     if (this.#stopped !== undefined) stream.stop(this.#stopped);
   }
 
@@ -200,9 +192,19 @@ export class LogService {
       inFlight: this.#inFlight,
       statusOf: this.#statusOf,
       subjectAt: this.#subjectAt,
-      onClose: (closed) => this.#produceStreams.delete(closed),
+      onClose: (closed) => this.#requestStreams.delete(closed),
     });
-    this.#produceStreams.add(stream);
+    this.#requestStreams.add(stream);
+    if (this.#stopped !== undefined) stream.stop(this.#stopped);
+  }
+
+  #workStream(call: ServerDuplexStream<Buffer, Buffer>): void {
+    const stream = new WorkStream(call, {
+      work: this.#work,
+      statusOf: this.#statusOf,
+      onClose: (closed) => this.#requestStreams.delete(closed),
+    });
+    this.#requestStreams.add(stream);
     if (this.#stopped !== undefined) stream.stop(this.#stopped);
   }
 

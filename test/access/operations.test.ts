@@ -233,6 +233,7 @@ const ROWS: Record<
       http("GET /v1/records?topic=orders&offset=0"),
       http("GET /v1/records?topic=orders&partition=all"),
       log("Work", api.encodeWorkRequest(WORK)),
+      log("WorkStream", api.encodeWorkRequest(WORK)),
       http("POST /v1/work?topic=orders&group=workers", {}),
       http("POST /v1/search?topic=orders", {}),
       log(

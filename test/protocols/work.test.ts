@@ -1,10 +1,13 @@
 /** `Work` at the ports of one server. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { test } from "node:test";
-import { Client, credentials } from "@grpc/grpc-js";
+import { Client, type ClientDuplexStream, credentials } from "@grpc/grpc-js";
 import * as api from "../../src/api/index.ts";
 import { CONSUMERS_TOPIC } from "../../src/base/index.ts";
 import type { WorkRequest, WorkResponse } from "../../src/base/index.ts";
+import { connect } from "../../src/client/index.ts";
+import { processMeter } from "../../src/service/index.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { BILLING, postWork, resultOf } from "../support/work-calls.ts";
 
@@ -111,8 +114,70 @@ test("workers over HTTP and gRPC", async (t) => {
     assert.deepEqual([codes, lagRecords], [["INVALID_ARGUMENT", "LEASE_LOST"], 1]);
   });
 
-  await t.test("a stopping server ends waiting polls at once", async () => {
+  const openStream = (): ClientDuplexStream<WorkRequest, WorkResponse> => {
+    const { path } = api.LOG_METHODS.WorkStream;
+    return channel.makeBidiStreamRequest(path, api.encodeWorkRequest, api.decodeWorkResponse);
+  };
+
+  await t.test("a stream answers in order, and ends with the client or at an error", async () => {
+    const request = { ...POLL, group: "streamed", waitMs: 0, settings: { order: "none" } } as const;
+    const stream = openStream();
+    stream.write(request);
+    stream.end(request);
+    const answers = (await stream.toArray()) as WorkResponse[];
+    const offsets = answers.map(({ leases }) => leases[0]?.records[0]?.offset);
+    assert.deepEqual(offsets, [0, 1]);
+
+    const failing = openStream().resume();
+    failing.write({ ...request, maxLeases: 1_001 });
+    failing.write({ ...request, group: "unread" });
+    const [error] = (await once(failing, "error")) as [unknown];
+    assert.equal(api.fromServiceError(error).code, "INVALID_ARGUMENT");
+    assert.equal((await grpc({ ...request, group: "unread" })).leases[0]?.records[0]?.offset, 0);
+  });
+
+  await t.test("a stream keeps no memory for the calls that it has answered", async () => {
+    const stream = openStream();
+    const meter = processMeter();
+    const freeAfterCall = async (): Promise<number> => {
+      const results = Array.from(
+        { length: 500 },
+        () => ({ lease: "x", offset: 0, outcome: "done" }) as const,
+      );
+      stream.write({ ...POLL, maxLeases: 0, results });
+      await once(stream, "data");
+      return meter.free;
+    };
+    const before = await freeAfterCall();
+    for (let call = 0; call < 10; call++) await freeAfterCall();
+    assert.ok(before - (await freeAfterCall()) < 500_000);
+    stream.end();
+  });
+
+  await t.test("a busy worker of our client uses a stream, and ends it", async () => {
+    await using client = connect(address);
+    const invoices = client.topic("invoices");
+    const values = Array.from({ length: 50 }, (_, at) => `${at}`);
+    await Promise.all(values.map((value) => invoices.produce({ key: "k", value })));
+    const ended = async (): Promise<number> => {
+      const metrics = await (await fetch(`http://${address}/metrics`)).text();
+      return Number(/^proglog_calls_total.*"WorkStream".*"OK".* (\d+)$/m.exec(metrics)?.[1]);
+    };
+    const before = await ended();
+    const handled: string[] = [];
+    await invoices
+      .consumer("busy", { follow: false })
+      .run((record) => void handled.push(record.text()));
+    assert.deepEqual(handled, ["paid", ...values]);
+    await until(async () => (await ended()) > before, "no stream has ended");
+  });
+
+  await t.test("a stopping server ends waiting polls and idle streams at once", async () => {
+    const idle = openStream();
+    idle.write({ ...POLL, waitMs: 0 });
+    await once(idle, "data");
     const polls = [
+      once(idle, "error").then(([error]) => assert.ok(api.fromServiceError(error).retryable)),
       assert.rejects(grpc({}), { code: "UNAVAILABLE", retryable: true }),
       postWork(address, { max_leases: 1, wait_ms: 30_000 }).then(({ status }) =>
         assert.equal(status, 503),

@@ -15,21 +15,25 @@ import {
   type WorkResponse,
 } from "../../base/index.ts";
 import { inBytes } from "../arguments.ts";
-import type { Connection } from "../connection/connection.ts";
+import { type Connection, decodeAnswer } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { warn } from "../warnings.ts";
 import { startHandlerSpan } from "./handler-span.ts";
+import { WorkStreams } from "./work-streams.ts";
 
 /** The consumers of a client. Their calls take no turns with its other calls. */
 export class Consumers {
   readonly #connection: Connection;
   readonly #ports: WorkerPorts;
   readonly #running = new Set<RunningConsumer>();
+  readonly #streams: WorkStreams;
+  #resultsSentAtMs = -Infinity;
   #isClosing = false;
   #afterLast: (() => void) | undefined;
 
   constructor(connection: Connection) {
     this.#connection = connection;
+    this.#streams = new WorkStreams(connection);
     this.#ports = {
       work: (request, signal) => this.#work(request, signal),
       clock: systemClock,
@@ -75,15 +79,28 @@ export class Consumers {
     return () => {
       release();
       this.#running.delete(consumer);
-      if (!this.areRunning) this.#afterLast?.();
+      if (this.areRunning) return;
+      this.#streams.endIdle();
+      this.#afterLast?.();
     };
   }
 
   #work(request: WorkRequest, signal: AbortSignal): Promise<WorkResponse> {
-    const options = { signal, timeoutMs: request.waitMs + limits.workTimeoutMs };
+    const bytes = encodeWorkRequest(request);
     // A call serves many records, so it is no part of the trace of the handler that finished last.
-    return context.with(ROOT_CONTEXT, () =>
-      this.#connection.unary("Work", encodeWorkRequest(request), decodeWorkResponse, options),
-    );
+    return context.with(ROOT_CONTEXT, async () => {
+      if (request.results.length > 0 && this.#followsClosely()) {
+        return decodeAnswer(decodeWorkResponse, await this.#streams.call(bytes, signal));
+      }
+      const options = { signal, timeoutMs: request.waitMs + limits.workTimeoutMs };
+      return this.#connection.unary("Work", bytes, decodeWorkResponse, options);
+    });
+  }
+
+  /** Notes a call with results. For a single one, a stream would cost more than it saves. */
+  #followsClosely(): boolean {
+    const beforeMs = this.#resultsSentAtMs;
+    this.#resultsSentAtMs = systemClock.monotonic();
+    return this.#resultsSentAtMs - beforeMs < limits.workStreamIdleMs;
   }
 }

@@ -78,6 +78,7 @@ const LOG: Readonly<Record<LogMethodName, Operation>> = {
   Search: "consume",
   // Its outputs need `produce` for their topics.
   Work: "consume",
+  WorkStream: "consume",
   GetOffsets: "describeTopic",
   ListTopics: "list",
   GetServers: "list",

@@ -77,7 +77,10 @@ export class AnswerRoom {
   #turn(signal: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
-      const waiter = this.wait(resolve);
+      const waiter = this.wait(() => {
+        signal.removeEventListener("abort", leave);
+        resolve();
+      });
       const leave = (): void => {
         waiter.unlink();
         reject(signal.reason as Error);
