@@ -249,6 +249,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
   const listeners = new Listeners(config, {
     status: () => report.status(),
     tails,
+    transactions: topics.transactions,
     backups: backupsOf(data, replica),
     name,
     control: cluster.control,

@@ -4,7 +4,7 @@ import type { Observer } from "../base/index.ts";
 import { Consumers } from "../consumers/index.ts";
 import { GroupService } from "../coordinator/index.ts";
 import { decodeAssignment } from "../kafka/index.ts";
-import type { Topics, WorkControl } from "../service/index.ts";
+import type { Topics, Transactions, WorkControl } from "../service/index.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import { WorkRouter } from "./work/work-router.ts";
@@ -22,7 +22,7 @@ export interface AgentGroups {
 export function startGroups(
   config: Pick<AgentConfig, "kafkaGroupDelay">,
   cluster: Cluster,
-  topics: Topics,
+  topics: Topics & { readonly transactions: Transactions },
   observer: Observer,
 ): AgentGroups {
   const { replica, links, control, appendDrain } = cluster;
@@ -39,6 +39,7 @@ export function startGroups(
   });
   const groups: GroupService = new GroupService({
     topics,
+    transactions: topics.transactions,
     consumers,
     control,
     onLeaderChange,

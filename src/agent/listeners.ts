@@ -10,7 +10,13 @@ import { CONSOLE_PATH, createHttpGateway } from "../http/index.ts";
 import type { HttpGateway, HttpGatewayOptions } from "../http/index.ts";
 import { kafkaProtocol, KafkaServer } from "../kafka/index.ts";
 import type { HostPort } from "../kafka/index.ts";
-import type { BackupControl, ClusterControl, ExternalPort, Tails } from "../service/index.ts";
+import type {
+  BackupControl,
+  ClusterControl,
+  ExternalPort,
+  Tails,
+  Transactions,
+} from "../service/index.ts";
 import { http1Protocol, http2Protocol, Mux } from "../transport/index.ts";
 import type { Protocol } from "../transport/index.ts";
 import { explainTakenAddress } from "./config/settings.ts";
@@ -32,6 +38,7 @@ interface ListenersOptions extends Pick<
   "readiness" | "metrics" | "status" | "work"
 > {
   readonly tails: Tails;
+  readonly transactions: Transactions;
   /** The name of this server. */
   readonly name: string;
   readonly observer: Observer;
@@ -122,6 +129,7 @@ export class Listeners {
     this.#grpc.setServing(false);
     this.#kafka = new KafkaServer({
       topics: tails.topics,
+      transactions: options.transactions,
       name,
       addressOf: (each) => this.#kafkaOf(each, name, options.kafkaOf),
       control,

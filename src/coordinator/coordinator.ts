@@ -10,14 +10,23 @@ import type {
   JoinReply,
   ListedGroup,
 } from "../groups/index.ts";
-import type { CallAccess, ClusterControl, GroupClaims, Topics } from "../service/index.ts";
+import type {
+  CallAccess,
+  ClusterControl,
+  GroupClaims,
+  Topics,
+  Transactions,
+} from "../service/index.ts";
+import { notCoordinating } from "./admin-errors.ts";
 import { ConsumerNames } from "./consumer-names.ts";
 import type { Consumers, GroupOffsets } from "./consumer-names.ts";
 import { GroupLog } from "./group-log.ts";
 import * as limits from "./limits.ts";
+import { TransactionCoordinator } from "./transaction-coordinator.ts";
 
 export interface CoordinatorOptions {
   readonly topics: Topics;
+  readonly transactions: Transactions;
   /** Their groups share one set of names with those of Kafka's clients. */
   readonly consumers: Consumers;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
@@ -49,6 +58,7 @@ type ReplyTo<Kind> = Extract<GroupReply, { readonly kind: Kind }>;
  * among them, without members, and cannot be changed here.
  */
 export class Coordinator {
+  readonly transactions: TransactionCoordinator;
   readonly #options: CoordinatorOptions;
   readonly #groups: Groups;
   readonly #consumers: ConsumerNames;
@@ -63,6 +73,9 @@ export class Coordinator {
   /** The sizes of the table and of the members when their usage was last reported. */
   #reportedBytes = 0;
   #lastRequest = 0;
+  #onElected: (() => void) | undefined;
+  /** The last term in which this server has led. */
+  #lastTerm = 0;
   /** The leadership that `#groups` knows; undefined if another server leads. */
   #term: { readonly number: number; readonly over: AbortController; isFull: boolean } | undefined;
   #log: GroupLog | undefined;
@@ -77,6 +90,10 @@ export class Coordinator {
     this.#consumers = new ConsumerNames(options);
     this.#offsetsUsage = new TableUsage(options.observer, "group_offsets", REMEDY);
     this.#membersUsage = new TableUsage(options.observer, "group_members", REMEDY);
+    this.transactions = new TransactionCoordinator(options.transactions, {
+      createTopic: () => this.#withLog((log) => log.createTopic()),
+      letAppend: (append) => this.#letAppend(append),
+    });
     this.#unsubscribe = options.onLeaderChange(() => this.#follow());
     this.#follow();
   }
@@ -84,6 +101,11 @@ export class Coordinator {
   /** The committed offsets; undefined while this server does not coordinate. */
   get table(): GroupTable | undefined {
     return this.#log?.table;
+  }
+
+  /** Calls back whenever this server has become the leader. There is one listener. */
+  onElected(listener: () => void): void {
+    this.#onElected = listener;
   }
 
   /** Resolves with `table` when the stored groups are read, or when this server cannot read them. */
@@ -289,6 +311,8 @@ export class Coordinator {
     const term = { number, over, isFull: false };
     this.#term = term;
     this.#groups.load();
+    if (number !== this.#lastTerm) this.#onElected?.();
+    this.#lastTerm = number;
     const { topics, control, observer } = this.#options;
     try {
       const deleteBefore = (offset: number): Promise<unknown> => {
@@ -366,6 +390,35 @@ export class Coordinator {
       if (log.isTableDue) await log.writeTable();
     } catch (error) {
       if (this.#log === log) this.#beginAgain(error);
+    }
+  }
+
+  /** The outcome of `append` counts even if the groups cannot be read afterwards. */
+  async #letAppend<Result>(append: () => Promise<Result>): Promise<Result> {
+    let outcome: Promise<Result> | undefined;
+    const settle = async (): Promise<void> => {
+      outcome = append();
+      await outcome.catch(() => undefined);
+    };
+    await this.#withLog((log) => log.letAppend(settle)).catch(() => undefined);
+    if (outcome === undefined) throw notCoordinating();
+    this.#carryOut([]);
+    if (this.#log?.isTableDue === true) void this.rewrite();
+    return outcome;
+  }
+
+  /** Waits for the stored groups. Reads them again if `work` fails. */
+  async #withLog(work: (log: GroupLog) => Promise<void>): Promise<void> {
+    await this.loaded();
+    const log = this.#log;
+    if (log === undefined) throw notCoordinating();
+    try {
+      await work(log);
+    } catch (error) {
+      const { code, notAppended } = ProglogError.from(error);
+      const isUnchanged = notAppended && code !== "OFFSET_MISMATCH";
+      if (this.#log === log && !isUnchanged) this.#beginAgain(error);
+      throw notCoordinating();
     }
   }
 

@@ -47,6 +47,26 @@ test("the next coordinator has each entry, with and without a table before it", 
   assert.deepEqual(third.table.encode(), second.table.encode());
 });
 
+test("records of transactions are applied in their order, and a table does not lose them", async () => {
+  await using server = await start();
+  const log = await openLog(server);
+  await log.createTopic();
+  const commit = (groupId: string, offset: number): Promise<void> =>
+    log.letAppend(async () => {
+      await server.agent.commitLog.append({ value: committed(groupId, offset) }, { to: TO });
+    });
+  await Promise.all([
+    log.append(committed("a", 1)),
+    commit("a", 2),
+    log.writeTable(),
+    commit("b", 3),
+    log.append(committed("b", 4)),
+    commit("c", 5),
+  ]);
+  assert.deepEqual(offsetsOf(log), { a: 2, b: 4, c: 5 });
+  assert.deepEqual((await openLog(server)).table.encode(), log.table.encode());
+});
+
 test("a table that needs several records counts only when all of them are there", async () => {
   await using server = await start();
   const log = await openLog(server);

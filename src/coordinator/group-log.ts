@@ -7,10 +7,12 @@ import {
   RecordCursor,
 } from "../base/index.ts";
 import type { AppendAnswer, AppendStream, AppendTarget, Observer } from "../base/index.ts";
-import { GroupTable } from "../groups/index.ts";
+import { encodeEmptyEntry, GroupTable } from "../groups/index.ts";
 import type { AppliedEntry } from "../groups/index.ts";
 import type { Topics } from "../service/index.ts";
+import { notCoordinating } from "./admin-errors.ts";
 import * as limits from "./limits.ts";
+import { Phases } from "./phases.ts";
 
 const TO: AppendTarget = { topic: GROUPS_TOPIC, partition: 0, create: true };
 
@@ -40,8 +42,9 @@ interface Stored {
  * whose key is `from/part/parts`: it has all entries below the offset `from`. The records below are
  * then deleted, so that the next coordinator has little to read.
  *
- * Only the coordinator writes to the topic, and states the offset of each record. If another server
- * has written since, the append is rejected: this server is not the coordinator any more.
+ * The coordinator states the offset of each record. If another server has written since, the append is
+ * rejected: this server is not the coordinator any more. The only other records are the offsets that
+ * transactions commit; see `letAppend`.
  */
 export class GroupLog {
   readonly #options: GroupLogOptions;
@@ -58,6 +61,7 @@ export class GroupLog {
   #hasIgnored = false;
   /** After a failed append, later ones are refused, and nothing is sent again by itself. */
   #stream: AppendStream = {};
+  readonly #phases = new Phases<"own" | "transactions">();
 
   private constructor(options: GroupLogOptions, over: AbortSignal) {
     this.#options = options;
@@ -92,10 +96,51 @@ export class GroupLog {
    * topic, and further ones can be appended. After any other error, the outcome is unknown: open the
    * log again.
    */
-  async append(payload: Uint8Array): Promise<void> {
-    const { baseOffset, timestampMs } = await this.#write(payload);
-    this.#apply({ payload, appendedAt: timestampMs });
-    this.#applied = baseOffset + 1;
+  append(payload: Uint8Array): Promise<void> {
+    return this.#phases.run("own", async () => {
+      const { baseOffset, timestampMs } = await this.#write(payload);
+      this.#apply({ payload, appendedAt: timestampMs });
+      this.#applied = baseOffset + 1;
+    });
+  }
+
+  /** A transaction cannot create the topic. Rejects like `append`. */
+  async createTopic(): Promise<void> {
+    if (this.#options.topics.partition(TO) === undefined) await this.append(encodeEmptyEntry());
+  }
+
+  /**
+   * Calls `append`, which may commit a transaction with offsets and must not reject. Then applies all
+   * records that transactions have added. After a rejection, open the log again.
+   *
+   * Own appends wait meanwhile, because their offset is not known. Reserving offsets for the transaction
+   * would make the appends of other groups fail whenever its producer is fenced.
+   */
+  letAppend(append: () => Promise<void>): Promise<void> {
+    return this.#phases.run("transactions", async () => {
+      await append();
+      await this.#catchUp();
+    });
+  }
+
+  /** Several calls can run at the same time. */
+  async #catchUp(): Promise<void> {
+    const { topics } = this.#options;
+    const partition = topics.partition(TO);
+    const end = partition?.highWatermark ?? 0;
+    const stepBytes = limits.kafkaSearchStepBytes;
+    while (partition !== undefined && this.#next < end) {
+      const batches =
+        partition.readCached(this.#next, stepBytes) ??
+        (await partition.read(this.#next, stepBytes, this.#over));
+      // With the offset after the records of another coordinator, this one could overwrite them.
+      if (this.#over.aborted || !topics.isLeading) throw notCoordinating();
+      for (const { key, ...entry } of recordsOf(batches)) {
+        if (key === "" && entry.offset >= this.#next) this.#apply(entry);
+      }
+      for (const batch of batches) this.#next = Math.max(this.#next, batchEndOffset(batch));
+      this.#applied = this.#next;
+    }
   }
 
   /**
@@ -122,7 +167,8 @@ export class GroupLog {
     const writes = Array.from({ length: count }, (_, part) => {
       const at = part * limits.groupEntryBytesMax;
       const key = new TextEncoder().encode(`${from}/${part}/${count}`);
-      return this.#write(encoded.subarray(at, at + limits.groupEntryBytesMax), key);
+      const value = encoded.subarray(at, at + limits.groupEntryBytesMax);
+      return this.#phases.run("own", () => this.#write(value, key));
     });
     await Promise.all(writes);
     return this.#options.deleteBefore(from).then(

@@ -45,11 +45,12 @@ export class GroupService {
    * cannot both take it. Rejects with `NOT_LEADER`.
    */
   isKafkaGroup(name: string): Promise<boolean> {
-    return this.#access.use(({ coordinator, table }) =>
-      coordinator.table === table
-        ? Promise.resolve(coordinator.has(name))
-        : Promise.reject(notCoordinating()),
-    );
+    return this.#access.use(async ({ coordinator, table }) => {
+      // The commit of a transaction can create a group.
+      const pending = await coordinator.transactions.pendingIn(new Set([name]));
+      if (coordinator.table !== table) throw notCoordinating();
+      return pending.size > 0 || coordinator.has(name);
+    });
   }
 
   /** See `Coordinator.rewrite`. Resolves with false if this server cannot coordinate now. */

@@ -9,6 +9,7 @@
  *
  * - Only the leader coordinates. A new leader reads the stored groups before it answers.
  * - Each append states its offset, so a former leader cannot overwrite the groups of the next one.
+ * - An offset of a transaction is either pending or in the table for a reader that asks for stable offsets.
  * - A name belongs either to Kafka's clients or to consumers. No group gets a new name until both kinds are read.
  * - Session timers run only after `GroupService.start`. Members cannot send heartbeats to a server without a port for them.
  *

@@ -50,6 +50,8 @@ export interface CommitReply {
   readonly kind: "commit";
   /** One for each partition of the request, in its order. */
   readonly errorCodes: readonly number[];
+  /** For a transaction: the entry with the accepted offsets, if there are any. */
+  readonly entry?: Uint8Array;
 }
 
 export interface DeleteOffsetsReply {

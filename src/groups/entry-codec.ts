@@ -93,15 +93,17 @@ export function encodeOffsetsEntry(
   return writer.finish();
 }
 
+export function ownerChange(owner: string): OffsetChange {
+  return { topicId: OWNER_TOPIC_ID, partition: 0, leaderEpoch: -1, offset: 0, metadata: owner };
+}
+
 export function encodeOwnerEntry(groupId: string, owner: string): Uint8Array {
-  const change = {
-    topicId: OWNER_TOPIC_ID,
-    partition: 0,
-    leaderEpoch: -1,
-    offset: 0,
-    metadata: owner,
-  };
-  return encodeOffsetsEntry(groupId, [change], 1);
+  return encodeOffsetsEntry(groupId, [ownerChange(owner)], 1);
+}
+
+/** An entry that changes nothing. */
+export function encodeEmptyEntry(): Uint8Array {
+  return encodeOffsetsEntry("", [], 0);
 }
 
 export function encodeDeletedEntry(groupId: string): Uint8Array {
@@ -132,6 +134,21 @@ export function decodeEntry(payload: Uint8Array): GroupEntry {
     default:
       throw reader.malformed("has an unknown kind");
   }
+}
+
+/** The group of an entry, without the cost of reading its content. */
+export function groupIdIn(payload: Uint8Array): string {
+  const reader = storedReader(payload, "an entry about a consumer group");
+  reader.u8();
+  reader.u8();
+  return reader.text();
+}
+
+/** The partitions whose offsets an entry changes. */
+export function changedPartitionsIn(payload: Uint8Array): GroupPartition[] {
+  const entry = decodeEntry(payload);
+  if (entry.kind !== "offsets") return [];
+  return entry.changes.filter(({ topicId }) => topicId !== OWNER_TOPIC_ID);
 }
 
 /** Decodes the content of an entry of the kind "group". */

@@ -68,7 +68,7 @@ export interface CommittedPartition extends NamedPartition {
   readonly metadata: string | null;
 }
 
-/** OffsetCommit. */
+/** OffsetCommit, or TxnOffsetCommit. */
 export interface CommitEvent extends Sender {
   readonly kind: "commit";
   readonly request: RequestId;
@@ -76,6 +76,8 @@ export interface CommitEvent extends Sender {
   /** Negative for clients that are not members. */
   readonly generationId: number;
   readonly offsets: readonly CommittedPartition[];
+  /** The offsets are only checked. The reply has their entry, which the commit of a transaction appends. */
+  readonly isTransactional?: boolean;
 }
 
 /** OffsetDelete. */

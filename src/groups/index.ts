@@ -63,6 +63,7 @@
  */
 export type * from "./action.ts";
 export type { GroupDescription } from "./description.ts";
+export { changedPartitionsIn, encodeEmptyEntry, groupIdIn } from "./entry-codec.ts";
 export { GROUP_ERROR } from "./error-codes.ts";
 export type * from "./event.ts";
 export { Groups, type GroupsAction, type ListedGroup } from "./groups.ts";

@@ -1,7 +1,8 @@
 /** Commits, and what members may still do with the offsets of their topics. */
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
-import { decodeEntry } from "./entry-codec.ts";
+import type { ReplyAction } from "./action.ts";
+import { changedPartitionsIn, decodeEntry } from "./entry-codec.ts";
 import * as limits from "./limits.ts";
 import { GroupTable } from "./table.ts";
 import { Lab } from "./testing/lab.ts";
@@ -42,6 +43,24 @@ describe("commits", () => {
     lab.sync(id, 2);
     const kinds = lab.entries.map(({ payload }) => decodeEntry(payload).kind);
     assert.deepEqual(kinds, ["offsets", "offsets", "group"]);
+  });
+
+  test("those of a transaction are only checked, and their entry has the owner of a new group", () => {
+    const lab = new Lab();
+    const request = { kind: "commit", request: 1, version: 3, isTransactional: true } as const;
+    const sender = { memberId: "", instanceId: null, generationId: -1 };
+    const actions = lab.groups.handle(
+      "g",
+      { ...request, ...sender, offsets: [offset] },
+      0,
+      "alice",
+    );
+    const [{ body } = assert.fail(), ...others] = actions as ReplyAction[];
+    assert.deepEqual(others, []);
+    assert.ok(body.kind === "commit" && body.entry !== undefined);
+    assert.deepEqual(changedPartitionsIn(body.entry), [offset]);
+    lab.table.apply({ payload: body.entry, appendedAt: 1 });
+    assert.deepEqual([lab.table.owner("g"), lab.table.offset("g", offset)?.offset], ["alice", 5]);
   });
 
   test("a commit that is not in the log gets 16", () => {

@@ -1,6 +1,6 @@
 import { textFieldBytes } from "../base/index.ts";
 import type { GroupContext, WaitingOffsets } from "./context.ts";
-import { encodeOffsetsEntry, removalOf } from "./entry-codec.ts";
+import { encodeOffsetsEntry, ownerChange, removalOf } from "./entry-codec.ts";
 import { GROUP_ERROR } from "./error-codes.ts";
 import type {
   CommitEvent,
@@ -15,8 +15,9 @@ import { CONSUMER, topicsIn } from "./subscription.ts";
 
 /** An encoded change without its text. */
 const CHANGE_BYTES = 24;
-/** The first version of OffsetCommit with an error of its own for an unknown group. */
+/** The first versions of OffsetCommit and TxnOffsetCommit with an error of their own for an unknown group. */
 const NOT_FOUND_SINCE = 9;
+const TRANSACTIONAL_NOT_FOUND_SINCE = 6;
 
 /** OffsetCommit. Partitions of unknown topics are refused, and the others are stored. */
 export function commit(group: GroupContext, event: CommitEvent): void {
@@ -32,9 +33,22 @@ export function commit(group: GroupContext, event: CommitEvent): void {
   const growth = table.growthBy(group.id, changes);
   if (!quota.admits(group, "offsets", growth) || sizeOf(changes) > limits.groupEntryBytesMax) {
     refuse(group, waiting, GROUP_ERROR.invalidCommitSize);
+  } else if (event.isTransactional === true && changes.length > 0) {
+    group.reply(event.request, { kind: "commit", errorCodes, entry: entryOf(group, changes) });
   } else {
     store(group, changes, waiting, growth);
   }
+}
+
+/**
+ * The entry for a transaction. It reserves no room: the limit of open transactions bounds how far their
+ * commits can exceed a share.
+ */
+function entryOf({ id, owner, host }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
+  // A group that this entry creates has no other entry for its owner.
+  const isStored = owner === "" || host.table.owner(id) === owner;
+  const all = isStored ? changes : [ownerChange(owner), ...changes];
+  return encodeOffsetsEntry(id, all, all.length);
 }
 
 /**
@@ -84,14 +98,21 @@ export function refuse(group: GroupContext, waiting: WaitingOffsets, errorCode: 
 function refusalOfCommit(group: GroupContext, event: CommitEvent): number | undefined {
   const isMember = event.generationId >= 0;
   if (!isMember && group.members.size === 0) return undefined;
+  const { isTransactional = false } = event;
+  // Before version 3, a producer cannot name the member whose offsets it commits.
+  if (isTransactional && !isMember && event.memberId === "" && event.instanceId === null) {
+    return undefined;
+  }
   if (!group.isKnown) {
-    const { groupNotFound, illegalGeneration } = GROUP_ERROR;
-    return event.version >= NOT_FOUND_SINCE ? groupNotFound : illegalGeneration;
+    const since = isTransactional ? TRANSACTIONAL_NOT_FOUND_SINCE : NOT_FOUND_SINCE;
+    return event.version >= since ? GROUP_ERROR.groupNotFound : GROUP_ERROR.illegalGeneration;
   }
   const sender = group.senderOf(event);
   if (typeof sender === "number") return sender;
-  if (!isMember) return GROUP_ERROR.unknownMember;
+  if (!isMember && !isTransactional) return GROUP_ERROR.unknownMember;
   if (event.generationId !== group.generation) return GROUP_ERROR.illegalGeneration;
+  // Java's producer does not recover from `rebalanceInProgress`.
+  if (isTransactional) return undefined;
   group.renew(sender);
   // While members join again, they commit before they give their partitions up.
   return group.state === "completing" ? GROUP_ERROR.rebalanceInProgress : undefined;

@@ -1,7 +1,7 @@
 import { ProglogError } from "../base/index.ts";
 import type { AppendOrigin, Observer, TopicSettings } from "../base/index.ts";
 import type { Coordinator, GroupClient } from "../coordinator/index.ts";
-import { NO_TOPIC_ID, permissionOfKafka, TopicIds } from "../service/index.ts";
+import { NO_TOPIC_ID, OPERATIONS, permissionOfKafka, TopicIds } from "../service/index.ts";
 import type {
   CallAccess,
   ClusterControl,
@@ -9,6 +9,7 @@ import type {
   KafkaApiName,
   PartitionReader,
   Topics,
+  Transactions,
 } from "../service/index.ts";
 import { brokersOf } from "./brokers.ts";
 import type { Brokers, HostPort } from "./brokers.ts";
@@ -22,6 +23,8 @@ import type { Timeouts } from "./timeouts.ts";
 /** What the requests need of this server. */
 export interface KafkaServices {
   readonly topics: Topics;
+  /** For lookups. Changes go through `coordinator.transactions`. */
+  readonly transactions: Transactions;
   /** The name of this server. */
   readonly name: string;
   /** Where Kafka's clients reach a server; undefined if it has no Kafka port. */
@@ -44,6 +47,8 @@ export interface KafkaServices {
 export interface ConnectionState {
   /** The client's `address:port`. */
   readonly name: string;
+  /** From 1, in the order in which this server has accepted its connections. */
+  readonly number: number;
   readonly order: ProducerOrder;
   readonly timeouts: Timeouts;
   readonly ahead: ReadAhead;
@@ -57,7 +62,7 @@ export class KafkaCall {
   readonly version: number;
   /** The client, and how it authenticates. */
   readonly login: Login;
-  readonly #api: KafkaApiName;
+  readonly api: KafkaApiName;
   #access: CallAccess | undefined;
   #topicIds: TopicIds | undefined;
   /** The name that the client gives itself. */
@@ -80,7 +85,7 @@ export class KafkaCall {
   ) {
     this.services = services;
     this.login = login;
-    this.#api = request.api;
+    this.api = request.api;
     this.version = request.version;
     this.clientId = request.clientId;
     this.clientHost = request.clientHost;
@@ -108,15 +113,20 @@ export class KafkaCall {
   }
 
   /** The permission of this request, or that of another API; undefined if every client has all. */
-  access(api: KafkaApiName = this.#api): CallAccess | undefined {
+  access(api: KafkaApiName = this.api): CallAccess | undefined {
     const open = (): CallAccess | undefined =>
       this.services.gate?.accessOf(this.login.caller, permissionOfKafka(api), `kafka/${api}`);
-    return api === this.#api ? (this.#access ??= open()) : open();
+    return api === this.api ? (this.#access ??= open()) : open();
   }
 
   /** Whether the client may use some topic or group in the way that this request needs. Logs a denial. */
   get isAllowedSomewhere(): boolean {
     return this.access()?.refusalAtStart() === undefined;
+  }
+
+  /** Whether the client is an operator of the whole cluster. Logs nothing. */
+  mayUseCluster(operation: "monitor" | "administerCluster"): boolean {
+    return this.access()?.withPermission(OPERATIONS[operation]).allowsSomething ?? true;
   }
 
   /** The client, as the coordinator has to know it. */

@@ -30,6 +30,8 @@ export interface ConnectionOptions {
   readonly services: KafkaServices;
   readonly calls: CallObserver;
   readonly room: Room;
+  /** See `ConnectionState.number`. */
+  readonly number: number;
   /** Called once when the server closes the connection because of the client. */
   readonly onRefused: (reason: string, client: string) => void;
 }
@@ -101,6 +103,7 @@ export class KafkaConnection {
     this.#clientHost = `/${remoteAddress}`;
     this.#state = {
       name: `${remoteAddress}:${remotePort}`,
+      number: options.number,
       order: new ProducerOrder(),
       timeouts: new Timeouts(),
       ahead: new ReadAhead(options.room, this.#account, this.#ending.signal),

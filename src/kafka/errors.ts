@@ -1,4 +1,5 @@
-import type { ErrorCode, ProglogError } from "../base/index.ts";
+import { transactionRefusalOf } from "../base/index.ts";
+import type { ErrorCode, ProglogError, TransactionRefusal } from "../base/index.ts";
 
 /** Error codes of the Kafka protocol that this server uses. */
 export const KAFKA_ERROR = {
@@ -16,6 +17,7 @@ export const KAFKA_ERROR = {
   notCoordinator: 16,
   invalidTopic: 17,
   invalidRequiredAcks: 21,
+  invalidCommitSize: 28,
   topicDenied: 29,
   groupDenied: 30,
   clusterDenied: 31,
@@ -33,8 +35,13 @@ export const KAFKA_ERROR = {
   outOfOrderSequence: 45,
   duplicateSequence: 46,
   invalidProducerEpoch: 47,
+  invalidTransactionState: 48,
+  invalidProducerId: 49,
+  invalidTransactionTimeout: 50,
+  concurrentTransactions: 51,
   transactionalIdDenied: 53,
   securityDisabled: 54,
+  notAttempted: 55,
   storageError: 56,
   authenticationFailed: 58,
   unknownFetchSession: 70,
@@ -42,9 +49,13 @@ export const KAFKA_ERROR = {
   unknownLeaderEpoch: 75,
   unsupportedCompression: 76,
   invalidRecord: 87,
+  unstableOffset: 88,
+  producerFenced: 90,
   unknownTopicId: 100,
+  unknownTransactionalId: 105,
   mismatchedEndpointType: 114,
   unsupportedEndpointType: 115,
+  transactionAbortable: 120,
   rebootstrapRequired: 129,
 } as const;
 
@@ -87,7 +98,42 @@ const OF_BATCHES: Partial<Record<ErrorCode, number>> = {
 
 /** The code for a batch that is not appended. */
 export function batchErrorOf(error: ProglogError): number {
-  return OF_BATCHES[error.code] ?? dataErrorOf(error);
+  const refusal = transactionRefusalOf(error);
+  // Not all clients repeat a Produce request after `concurrentTransactions`.
+  if (refusal === "no-room") return KAFKA_ERROR.requestTimedOut;
+  return (refusal && OF_TRANSACTIONS[refusal]) ?? OF_BATCHES[error.code] ?? dataErrorOf(error);
+}
+
+const OF_TRANSACTIONS: Partial<Record<TransactionRefusal, number>> = {
+  "older-servers": KAFKA_ERROR.transactionalIdDenied,
+  "other-owner": KAFKA_ERROR.transactionalIdDenied,
+  "invalid-id": KAFKA_ERROR.invalidRequest,
+  "invalid-timeout": KAFKA_ERROR.invalidTransactionTimeout,
+  "unknown-producer": KAFKA_ERROR.invalidProducerId,
+  fenced: KAFKA_ERROR.invalidProducerEpoch,
+  "invalid-state": KAFKA_ERROR.invalidTransactionState,
+  "invalid-topic": KAFKA_ERROR.invalidTopic,
+  "too-many-partitions": KAFKA_ERROR.invalidRequest,
+  "too-many-offsets": KAFKA_ERROR.invalidCommitSize,
+  "no-room": KAFKA_ERROR.concurrentTransactions,
+};
+
+const OF_COORDINATOR: Partial<Record<ErrorCode, number>> = {
+  NOT_LEADER: KAFKA_ERROR.notCoordinator,
+  UNKNOWN_LOG: KAFKA_ERROR.unknownTopicOrPartition,
+};
+
+/**
+ * The code for an error of a request to the coordinator of transactions. If the outcome is unknown, it is
+ * one after which clients repeat the request.
+ */
+export function coordinatorErrorOf(error: ProglogError): number {
+  const refusal = transactionRefusalOf(error);
+  return (
+    (refusal && OF_TRANSACTIONS[refusal]) ??
+    OF_COORDINATOR[error.code] ??
+    KAFKA_ERROR.coordinatorNotAvailable
+  );
 }
 
 const OF_ADMINISTRATION: Partial<Record<ErrorCode, number>> = {

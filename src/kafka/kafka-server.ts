@@ -6,10 +6,13 @@ import type { KafkaServices } from "./call.ts";
 import { KafkaConnection } from "./connection.ts";
 import * as limits from "./limits.ts";
 import { processRoom } from "./request-memory.ts";
+import type { Room } from "./request-memory.ts";
 
 export interface KafkaServerOptions extends Omit<KafkaServices, "coordinator"> {
   /** Observes all requests, for metrics, traces and the access log. */
   readonly calls: CallObserver;
+  /** The memory for requests. Default: that of the process. */
+  readonly room?: Room | undefined;
 }
 
 /** Answers Kafka's clients. It does not listen itself: `accept` receives their connections. */
@@ -17,6 +20,7 @@ export class KafkaServer {
   readonly #options: KafkaServerOptions;
   readonly #connections = new Map<Socket, KafkaConnection>();
   readonly #refusals = new Set<string>();
+  #accepted = 0;
   #isDraining = false;
   #coordinator: Coordinator | undefined;
 
@@ -27,6 +31,17 @@ export class KafkaServer {
   /** Call this before `accept`. */
   start(coordinator: Coordinator): void {
     this.#coordinator = coordinator;
+    coordinator.onElected(() => this.#closeOlderConnections());
+  }
+
+  /**
+   * A producer may have abandoned one of them, and continued with another leader. A delayed EndTxn on it
+   * would end the producer's next transaction (KAFKA-17754). Closing them only at such a request would be
+   * too late for kafkajs, which does not repeat it.
+   */
+  #closeOlderConnections(): void {
+    if (!this.#options.transactions.hasIds) return;
+    for (const socket of this.#connections.keys()) socket.destroy();
   }
 
   accept(socket: Socket): void {
@@ -34,13 +49,13 @@ export class KafkaServer {
       socket.destroy();
       return;
     }
-    const { calls } = this.#options;
+    const { calls, room = processRoom() } = this.#options;
     const coordinator = this.#coordinator;
     assert(coordinator !== undefined, "the server has started");
     const services = { ...this.#options, coordinator };
     const onRefused = (reason: string, client: string): void => this.#refused(reason, client);
-    const room = processRoom();
-    const connection = new KafkaConnection(socket, { services, calls, room, onRefused });
+    const number = ++this.#accepted;
+    const connection = new KafkaConnection(socket, { services, calls, room, number, onRefused });
     this.#connections.set(socket, connection);
     socket.on("close", () => this.#connections.delete(socket));
   }

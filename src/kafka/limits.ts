@@ -14,6 +14,8 @@ export const kafkaIdleMs = 660_000;
 export const kafkaRequestSilentMs = 30_000;
 /** The records in an answer, apart from its first batch. Clients ask for up to 50 MiB, and take less. */
 export const kafkaFetchBytesMax: number = 8 * MiB;
+/** A read from the disk that finds aborted batches counts at least this much towards that limit. */
+export const kafkaAbortedReadBytesMin: number = 256 * KiB;
 /** The shares of the meter's limit for the pools of `request-memory.ts`. The rest is for the other ports. */
 export const kafkaRequestsShare: number = 3 / 16;
 export const kafkaWorkShare: number = 4 / 16;

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Isolation } from "../base/index.ts";
 import { Meter } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import * as limits from "./limits.ts";
@@ -34,9 +35,10 @@ function connect(room = new Room(new Meter({ bytesMax: 1024 * MiB }))) {
   const account = room.meter.open((reason) => assert.fail(reason));
   const ahead = new ReadAhead(room, account, new AbortController().signal);
   const fetched = (log: Partition, ...offsets: number[]): void => {
-    for (const from of offsets) ahead.answered(reader(log), from, from + 1, MiB);
+    for (const from of offsets) ahead.answered(reader(log), from, from + 1, MiB, "uncommitted");
   };
-  const take = (log: Partition, offset: number) => ahead.take(reader(log), offset);
+  const take = (log: Partition, offset: number, isolation: Isolation = "uncommitted") =>
+    ahead.take(reader(log), offset, isolation);
   return { room, account, ahead, fetched, take };
 }
 
@@ -57,6 +59,7 @@ test("the next batches are read after two fetches in a row, and counted until th
   await settle();
   assert.ok(account.held > MiB && account.held === room.aheadBytes);
   assert.equal(await take(log, 3), undefined);
+  assert.equal(await take(log, 2, "committed"), undefined, "they can be aborted");
   assert.deepEqual(await take(log, 2), [BATCH]);
   assert.deepEqual([account.held, room.aheadBytes], [0, 0]);
   fetched(log, 2);

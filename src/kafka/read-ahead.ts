@@ -1,4 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Isolation } from "../base/index.ts";
 import type { Account, PartitionReader } from "../service/index.ts";
 import * as limits from "./limits.ts";
 import { keptBytesOf } from "./request-memory.ts";
@@ -10,6 +11,7 @@ type Batches = readonly Uint8Array[];
 interface Range {
   readonly log: PartitionReader;
   readonly offset: number;
+  readonly isolation: Isolation;
   readonly erasures: number;
   readonly lowestOffset: number;
   /** The checks that it has outlived. */
@@ -47,7 +49,13 @@ export class ReadAhead {
   }
 
   /** An answer has the batches in `[from, to)` from the disk; the client takes `bytesMax` at a time. */
-  answered(log: PartitionReader, from: number, to: number, bytesMax: number): void {
+  answered(
+    log: PartitionReader,
+    from: number,
+    to: number,
+    bytesMax: number,
+    isolation: Isolation,
+  ): void {
     const isContinued = this.#ranges.get(log)?.offset === from;
     this.drop(log);
     if (to >= log.highWatermark || this.#ending.aborted) return;
@@ -55,6 +63,7 @@ export class ReadAhead {
     const range: Range = {
       log,
       offset: to,
+      isolation,
       erasures: log.erasures,
       lowestOffset: log.lowestOffset,
       checks: 0,
@@ -69,9 +78,13 @@ export class ReadAhead {
   }
 
   /** The batches from `offset` on, once; undefined if the caller must read them. Never rejects. */
-  async take(log: PartitionReader, offset: number): Promise<Batches | undefined> {
+  async take(
+    log: PartitionReader,
+    offset: number,
+    isolation: Isolation,
+  ): Promise<Batches | undefined> {
     const range = this.#ranges.get(log);
-    if (range?.offset !== offset) return undefined;
+    if (range?.offset !== offset || range.isolation !== isolation) return undefined;
     await range.read;
     const { batches } = range;
     this.#release(range);
@@ -93,7 +106,7 @@ export class ReadAhead {
   }
 
   async #read(range: Range, bytesMax: number): Promise<void> {
-    const { log, offset } = range;
+    const { log, offset, isolation } = range;
     if (this.#ranges.get(log) !== range) return;
     // The answer is sent first.
     await nextTurn();
@@ -102,7 +115,7 @@ export class ReadAhead {
     if (this.#ranges.get(log) !== range || !this.#hasRoomFor(reserved)) return;
     this.#hold(reserved);
     // After an error, the fetch reads again and reports it.
-    const read = await log.read(offset, bytesMax, this.#ending).catch(() => []);
+    const read = await log.read(offset, bytesMax, this.#ending, isolation).catch(() => []);
     this.#hold(-reserved);
     if (this.#ranges.get(log) !== range || read.length === 0) return;
     const batches =

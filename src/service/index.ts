@@ -22,6 +22,7 @@ export { permissionsOf } from "./access/client-permissions.ts";
 export { Gate } from "./access/gate.ts";
 export {
   type KafkaApiName,
+  OPERATIONS,
   permissionOfKafka,
   permissionOfMethod,
   permissionOfRoute,

@@ -35,7 +35,7 @@ interface Attempt {
 }
 
 const DENIED = /not permitted/;
-const KAFKA_DENIED = /"errorCode":(29|30|31)\b/;
+const KAFKA_DENIED = /"errorCode":(29|30|31|53)\b/;
 
 /** `shows`: a list is allowed if it has this name. */
 function log(name: api.LogMethodName, request: Buffer, shows = ""): Attempt {
@@ -135,6 +135,7 @@ const batchRequest = { ...orders, batch: batch(), expectedOffset: undefined };
 const settings = { name: "orders", partitions: 0, settings: {} };
 const resource = { resourceType: 2, resourceName: "orders", configs: [], configurationKeys: null };
 const member = { groupId: "billing", memberId: "unknown", generationId: 1 };
+const producer = { transactionalId: "unknown", producerId: 1, producerEpoch: 0 };
 const partitions = (partition: object, name = "name"): object[] => [
   { [name]: "orders", partitions: [partition] },
 ];
@@ -204,6 +205,7 @@ const ROWS: Record<
       },
       listing("cluster", "idempotentWrite"),
       asking(kafka.INIT_PRODUCER_ID, 1, { transactionalId: null, transactionTimeoutMs: 1 }),
+      asking(kafka.END_TXN, 0, { ...producer, committed: true }),
     ],
   },
   produce: {
@@ -221,6 +223,10 @@ const ROWS: Record<
         acks: -1,
         timeoutMs: 60_000,
         topicData: [{ name: "orders", partitionData: [{ index: 0, records: batch() }] }],
+      }),
+      asking(kafka.ADD_PARTITIONS_TO_TXN, 0, {
+        ...producer,
+        topics: [{ name: "orders", partitions: [0] }],
       }),
     ],
   },
@@ -277,6 +283,7 @@ const ROWS: Record<
       }),
       asking(kafka.DESCRIBE_CONFIGS, 1, { resources: [resource] }),
       asking(kafka.DESCRIBE_LOG_DIRS, 1, { topics: null }, "orders"),
+      asking(kafka.DESCRIBE_PRODUCERS, 0, { topics: [{ name: "orders", partitionIndexes: [0] }] }),
     ],
   },
   administerTopic: {
@@ -415,10 +422,17 @@ test("each method, route and request has a row", () => {
     ),
     ...[...HANDLERS.values()].map(({ name }) => `kafka/${name}`),
   ];
+  // These depend on two permissions, or on the owner of an id: see test/kafka/transactions.deep.test.ts.
+  const ofTransactions = [
+    "AddOffsetsToTxn",
+    "TxnOffsetCommit",
+    "DescribeTransactions",
+    "ListTransactions",
+  ];
   // These are about no topic but `default`, or no group: see matrix.test.ts and groups.test.ts.
   assert.deepEqual(
     served.filter((name) => !tried.has(name)),
-    ["GET /", "POST /", "kafka/FindCoordinator"],
+    ["GET /", "POST /", "kafka/FindCoordinator", ...ofTransactions.map((name) => `kafka/${name}`)],
   );
   assert.deepEqual(Object.keys(ROWS), Object.keys(OPERATIONS));
 });

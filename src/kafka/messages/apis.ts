@@ -31,6 +31,15 @@ import {
   DESCRIBE_LOG_DIRS,
   INCREMENTAL_ALTER_CONFIGS,
 } from "./topics.ts";
+import {
+  ADD_OFFSETS_TO_TXN,
+  ADD_PARTITIONS_TO_TXN,
+  DESCRIBE_PRODUCERS,
+  DESCRIBE_TRANSACTIONS,
+  END_TXN,
+  LIST_TRANSACTIONS,
+  TXN_OFFSET_COMMIT,
+} from "./transactions.ts";
 import { API_VERSIONS } from "./versions.ts";
 
 /** All APIs, ordered by key. */
@@ -55,6 +64,10 @@ export const APIS: readonly Api[] = [
   DELETE_RECORDS,
   INIT_PRODUCER_ID,
   OFFSET_FOR_LEADER_EPOCH,
+  ADD_PARTITIONS_TO_TXN,
+  ADD_OFFSETS_TO_TXN,
+  END_TXN,
+  TXN_OFFSET_COMMIT,
   DESCRIBE_ACLS,
   CREATE_ACLS,
   DELETE_ACLS,
@@ -67,6 +80,9 @@ export const APIS: readonly Api[] = [
   INCREMENTAL_ALTER_CONFIGS,
   OFFSET_DELETE,
   DESCRIBE_CLUSTER,
+  DESCRIBE_PRODUCERS,
+  DESCRIBE_TRANSACTIONS,
+  LIST_TRANSACTIONS,
 ];
 
 const BY_KEY: ReadonlyMap<number, Api> = new Map(APIS.map((api) => [api.key, api]));

@@ -8,4 +8,5 @@ export * from "./offsets.ts";
 export * from "./produce.ts";
 export * from "./sasl.ts";
 export * from "./topics.ts";
+export * from "./transactions.ts";
 export * from "./versions.ts";

@@ -3,21 +3,26 @@
  * bytes. It is leased before the answer is built. Permissions are not checked, so the size can be too high.
  */
 import { NO_TOPIC_ID } from "../../service/index.ts";
+import type { PartitionReader } from "../../service/index.ts";
 import type { RequestOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
 import type {
+  ADD_PARTITIONS_TO_TXN,
   CREATE_TOPICS,
   DELETE_TOPICS,
   DESCRIBE_CONFIGS,
   DESCRIBE_GROUPS,
   DESCRIBE_LOG_DIRS,
+  DESCRIBE_PRODUCERS,
+  DESCRIBE_TRANSACTIONS,
   LIST_GROUPS,
+  LIST_TRANSACTIONS,
   METADATA,
   OFFSET_FETCH,
 } from "../messages/index.ts";
 import { TOPIC_CONFIGS } from "../topic-configs.ts";
-import { sumEach } from "./elements.ts";
+import { answerPartitions, checkElementCount, sumEach } from "./elements.ts";
 
 /** An object with a few numbers, its place in a list, and its encoding. */
 const ROW_BYTES = 160;
@@ -127,6 +132,50 @@ export function listGroups(
     call.coordinator.list(),
     ({ groupId, protocolType }) => ROW_BYTES + textBytes(groupId, protocolType),
   );
+}
+
+export function addPartitionsToTxn({ topics }: RequestOf<typeof ADD_PARTITIONS_TO_TXN>): number {
+  const count = checkElementCount("AddPartitionsToTxn", topics, (each) => each.partitions.length);
+  return count * ROW_BYTES;
+}
+
+export async function describeProducers(
+  { topics }: RequestOf<typeof DESCRIBE_PRODUCERS>,
+  call: KafkaCall,
+): Promise<number> {
+  const count = checkElementCount(
+    "DescribeProducers",
+    topics,
+    (each) => each.partitionIndexes.length,
+  );
+  const asked = topics.map(({ name, partitionIndexes: partitions }) => ({ name, partitions }));
+  const known = new Set<PartitionReader>();
+  await answerPartitions(asked, (partition, { name: topic }) => {
+    const log = call.topics.partition({ topic, partition });
+    if (log !== undefined) known.add(log);
+  });
+  const producers = call.services.transactions.producersOf([...known]);
+  return ROW_BYTES * producers.reduce((sum, { length }) => sum + length, count);
+}
+
+export function describeTransactions(
+  { transactionalIds }: RequestOf<typeof DESCRIBE_TRANSACTIONS>,
+  call: KafkaCall,
+): Promise<number> {
+  return sumEach(new Set(transactionalIds), (id) => {
+    const partitions = call.services.transactions.describe(id)?.open?.partitions ?? [];
+    return partitions.reduce((sum, { topic }) => sum + ROW_BYTES + topic.length, 0);
+  });
+}
+
+export function listTransactions(
+  { producerIdFilters }: RequestOf<typeof LIST_TRANSACTIONS>,
+  call: KafkaCall,
+): number {
+  const count = checkElementCount("ListTransactions", [producerIdFilters], ({ length }) => length);
+  const { hasIds } = call.services.transactions;
+  const allBytes = limits.transactionalIdsMax * ROW_BYTES + limits.transactionalIdsBytesMax;
+  return count * ROW_BYTES + (hasIds ? allBytes : 0);
 }
 
 function textBytes(...texts: readonly (string | null)[]): number {

@@ -10,6 +10,7 @@ import type { KafkaServices } from "../call.ts";
 import type { Decoded } from "../fields.ts";
 import * as limits from "../limits.ts";
 import {
+  ADD_PARTITIONS_TO_TXN,
   ALTER_CONFIGS,
   CREATE_PARTITIONS,
   CREATE_TOPICS,
@@ -18,6 +19,7 @@ import {
   DESCRIBE_CONFIGS,
   DESCRIBE_GROUPS,
   DESCRIBE_LOG_DIRS,
+  DESCRIBE_PRODUCERS,
   FETCH,
   FIND_COORDINATOR,
   INCREMENTAL_ALTER_CONFIGS,
@@ -121,6 +123,7 @@ async function ask<T extends ApiTable>(
     name: "a",
     addressOf: () => ({ host: "a", port: 1 }),
     coordinator,
+    transactions: { producersOf: () => [] },
     newTopics: { partitions: 1, settings: {} },
     createsTopics: false,
     observer: silentObserver,
@@ -162,6 +165,8 @@ const LONG: readonly (readonly [api: Api, request: object])[] = [
   [CREATE_PARTITIONS, { topics: names.map((name) => ({ name, count: 1, assignments: null })) }],
   [DELETE_RECORDS, named({ partitionIndex: 0, offset: 0 })],
   [DESCRIBE_LOG_DIRS, { topics: names.map((topic) => ({ topic, partitions: [0] })) }],
+  [ADD_PARTITIONS_TO_TXN, { topics: [{ name: "t", partitions: [...names.keys()] }] }],
+  [DESCRIBE_PRODUCERS, { topics: [{ name: "t", partitionIndexes: [...names.keys()] }] }],
   [FETCH, named({ partition: 0, fetchOffset: 0, partitionMaxBytes: 1 })],
   [LIST_OFFSETS, named({ partitionIndex: 0, timestamp: 0 })],
   [OFFSET_FOR_LEADER_EPOCH, named({ partition: 0, leaderEpoch: 0 })],

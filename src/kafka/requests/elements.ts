@@ -1,4 +1,5 @@
 /** What requests about many topics, partitions or groups share. */
+import { ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { ownTurn } from "../long-steps.ts";
 
@@ -7,6 +8,21 @@ import { ownTurn } from "../long-steps.ts";
  * more than a hundred bytes of memory.
  */
 export const ANSWER_ELEMENTS_MAX: number = 3 * limits.partitionsMax;
+
+/**
+ * Returns the total length of lists of numbers, or throws if it is too large. They are not counted when a
+ * request is read, but each number can cost as much as an element.
+ */
+export function checkElementCount<List>(
+  api: string,
+  lists: readonly List[],
+  lengthOf: (list: List) => number,
+): number {
+  const count = lists.reduce((sum, list) => sum + lengthOf(list), 0);
+  if (count <= ANSWER_ELEMENTS_MAX) return count;
+  const message = `${api} names ${count} elements; the limit is ${ANSWER_ELEMENTS_MAX}`;
+  throw new ProglogError("INVALID_ARGUMENT", message);
+}
 
 /**
  * Answers the elements in their order. A request can have 400,000 of them, so only

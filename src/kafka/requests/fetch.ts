@@ -1,4 +1,5 @@
 import { batchEndOffset, ProglogError } from "../../base/index.ts";
+import type { Isolation } from "../../base/index.ts";
 import type { CallAccess, PartitionReader } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
@@ -11,12 +12,12 @@ import { keptBytesOf } from "../request-memory.ts";
 import type { RequestRoom } from "../request-memory.ts";
 import { ownTurn } from "../long-steps.ts";
 import { answerPartitions } from "./elements.ts";
+import { isolationOf, withoutGaps } from "./isolation.ts";
 
 type Request = RequestOf<typeof FETCH>;
 type Response = ResponseOf<typeof FETCH>;
 type PartitionAnswer = Response["responses"][number]["partitions"][number];
 
-const READ_COMMITTED = 1;
 /** The epochs of requests that name all partitions. */
 const NEW_SESSION = 0;
 const NO_SESSION = -1;
@@ -27,6 +28,8 @@ const TOPIC_IDS_SINCE = 13;
  * The batches of several partitions. Waits until there are `minBytes` of them, a partition has an
  * error, or `maxWaitMs` have passed, or for less time if other requests need its room. Only the first
  * batch of the answer may exceed the limits of the request (KIP-74).
+ *
+ * With `read_committed`, aborted batches are left out, so the list of aborted transactions is empty.
  */
 export async function fetch(request: Request, call: KafkaCall): Promise<Response> {
   // This server has no sessions (KIP-227). The client had one with another server at this address, and
@@ -64,12 +67,11 @@ class Reads {
   readonly #minBytes: number;
   readonly #maxBytes: number;
   readonly #ending: AbortSignal;
-  readonly #abortedTransactions: [] | null;
   readonly #access: CallAccess | undefined;
   readonly #room: RequestRoom;
   /** The records in the answer. */
   #bytes = 0;
-  /** Batches that were read and did not fit. */
+  /** Batches that were read, and did not fit or are aborted. */
   #droppedBytes = 0;
   /** No further batch is read. */
   #isFull = false;
@@ -79,7 +81,7 @@ class Reads {
   #wake: (() => void) | undefined;
 
   private constructor(
-    { minBytes, maxBytes, isolationLevel }: Request,
+    { minBytes, maxBytes }: Request,
     call: KafkaCall,
     topics: readonly TopicReads[],
   ) {
@@ -90,13 +92,12 @@ class Reads {
     this.#minBytes = Math.min(minBytes, this.#maxBytes);
     this.#ending = call.ending;
     this.#room = call.room;
-    this.#abortedTransactions = isolationLevel === READ_COMMITTED ? [] : null;
   }
 
   static async open(request: Request, call: KafkaCall): Promise<Reads> {
     const access = call.access();
     const { term } = call.topics.servers();
-    const { ahead } = call.connection;
+    const view = { ahead: call.connection.ahead, isolation: isolationOf(request.isolationLevel) };
     const asked = request.topics.map(({ topic: name, topicId, partitions }) => {
       const topic = call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
       return { topic, topicId, partitions };
@@ -107,7 +108,7 @@ class Reads {
           ? KAFKA_ERROR.unknownTopicId
           : call.partition(topic, each.partition, access);
       const error = typeof log === "number" ? log : errorOf(each, term);
-      return new Read(each, typeof log === "number" ? undefined : log, error, ahead);
+      return new Read(each, typeof log === "number" ? undefined : log, error, view);
     });
     return new Reads(request, call, topics);
   }
@@ -148,6 +149,7 @@ class Reads {
       this.#room,
       this.#ending,
     );
+    this.#droppedBytes += read.skippedBytes;
     const [first] = batches;
     if (first === undefined) return 0;
     const isFirst = this.#bytes === 0;
@@ -215,9 +217,7 @@ class Reads {
       responses: this.#topics.map(({ topic = "", topicId, partitions }) => ({
         topic,
         topicId,
-        partitions: partitions.map((read) =>
-          read.answer(this.#abortedTransactions, this.#maxBytes),
-        ),
+        partitions: partitions.map((read) => read.answer(this.#maxBytes)),
       })),
     };
   }
@@ -231,11 +231,17 @@ function errorOf({ currentLeaderEpoch, fetchOffset }: Asked, term: number): numb
   return isNegative ? KAFKA_ERROR.offsetOutOfRange : stale;
 }
 
+interface View {
+  readonly ahead: ReadAhead;
+  readonly isolation: Isolation;
+}
+
 /** What one request reads of one partition. */
 class Read {
   readonly #partition: number;
   readonly #log: PartitionReader | undefined;
   readonly #ahead: ReadAhead;
+  readonly #isolation: Isolation;
   readonly #bytesMax: number;
   readonly #batches: Uint8Array[] = [];
   readonly #from: number;
@@ -247,9 +253,12 @@ class Read {
   #isAtLimit = false;
   #bytes = 0;
   errorCode: number;
+  /** About how much aborted data the last call of `next` has read from the disk. */
+  skippedBytes = 0;
 
-  constructor(asked: Asked, log: PartitionReader | undefined, errorCode: number, ahead: ReadAhead) {
-    this.#ahead = ahead;
+  constructor(asked: Asked, log: PartitionReader | undefined, errorCode: number, view: View) {
+    this.#ahead = view.ahead;
+    this.#isolation = view.isolation;
     this.#from = asked.fetchOffset;
     this.#partition = asked.partition;
     this.#log = log;
@@ -278,14 +287,19 @@ class Read {
   get hasMore(): boolean {
     if (this.#log === undefined || this.#isOver) return false;
     const hasRoom = this.#bytes === 0 || this.#bytes < this.#bytesMax;
-    return hasRoom && this.#next !== this.#ends?.highWatermark;
+    if (!hasRoom) return false;
+    const ends = this.#ends;
+    // A read reports the error of a deleted topic, and of an offset beyond the end.
+    if (ends === undefined || this.#next > ends.highWatermark) return true;
+    return this.#next < (this.#isolation === "committed" ? ends.stableOffset : ends.highWatermark);
   }
 
   /** Undefined if the topic was deleted. */
-  get #ends(): Pick<PartitionReader, "highWatermark" | "lowestOffset"> | undefined {
+  get #ends():
+    Pick<PartitionReader, "highWatermark" | "stableOffset" | "lowestOffset"> | undefined {
     try {
-      const { highWatermark, lowestOffset } = this.#log as PartitionReader;
-      return { highWatermark, lowestOffset };
+      const { highWatermark, stableOffset, lowestOffset } = this.#log as PartitionReader;
+      return { highWatermark, stableOffset, lowestOffset };
     } catch {
       return undefined;
     }
@@ -299,14 +313,25 @@ class Read {
   ): Promise<readonly Uint8Array[]> {
     const log = this.#log as PartitionReader;
     const wanted = Math.max(1, bytesMax);
+    const isolation = this.#isolation;
+    this.skippedBytes = 0;
     try {
-      const cached = log.readCached(this.#next, wanted);
+      const cached = log.readCached(this.#next, wanted, isolation);
       this.#isFromDisk = cached === undefined;
-      return (
+      const read =
         cached ??
-        (await this.#ahead.take(log, this.#next)) ??
-        (await room.reading(wanted, () => log.read(this.#next, wanted, signal)))
-      );
+        (await this.#ahead.take(log, this.#next, isolation)) ??
+        (await room.reading(wanted, () => log.read(this.#next, wanted, signal, isolation)));
+      const batches = withoutGaps(read);
+      // A gap batch does not tell the size of its batch, and a read returns at least one.
+      if (batches !== read && this.#isFromDisk) {
+        const readBytes = Math.max(wanted, limits.kafkaAbortedReadBytesMin);
+        this.skippedBytes = Math.max(
+          0,
+          batches.reduce((rest, { length }) => rest - length, readBytes),
+        );
+      }
+      return batches;
     } catch (error) {
       this.#isOver = true;
       // What was read before is sent, and the client gets the error when it continues there.
@@ -345,7 +370,9 @@ class Read {
   }
 
   /** Also tells the read-ahead where the client will continue. `bytesMax` is the limit of the request. */
-  answer(abortedTransactions: [] | null, bytesMax: number): PartitionAnswer {
+  answer(bytesMax: number): PartitionAnswer {
+    const isolation = this.#isolation;
+    const abortedTransactions = isolation === "committed" ? [] : null;
     const partitionIndex = this.#partition;
     const ends = this.#log && this.#ends;
     const isDeleted = this.#log !== undefined && ends === undefined;
@@ -357,14 +384,15 @@ class Read {
     }
     if (this.#isFromDisk && this.#bytes > 0) {
       const log = this.#log as PartitionReader;
-      this.#ahead.answered(log, this.#from, this.#next, Math.min(bytesMax, this.#bytesMax));
+      const stepBytes = Math.min(bytesMax, this.#bytesMax);
+      this.#ahead.answered(log, this.#from, this.#next, stepBytes, isolation);
     }
-    const { highWatermark, lowestOffset: logStartOffset } = ends;
+    const { highWatermark, stableOffset: lastStableOffset, lowestOffset: logStartOffset } = ends;
     return {
       partitionIndex,
       errorCode,
       highWatermark,
-      lastStableOffset: highWatermark,
+      lastStableOffset,
       logStartOffset,
       abortedTransactions,
       records: this.#batches,

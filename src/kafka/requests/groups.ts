@@ -1,10 +1,8 @@
 import { randomUUID } from "node:crypto";
-import { ProglogError } from "../../base/index.ts";
 import type { Coordinator, GroupOffsets } from "../../coordinator/index.ts";
 import { GROUP_ERROR } from "../../groups/index.ts";
-import type { ListedGroup, NamedPartition } from "../../groups/index.ts";
+import type { GroupPartition, ListedGroup } from "../../groups/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
-import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type {
@@ -21,7 +19,17 @@ import type {
   SYNC_GROUP,
 } from "../messages/index.ts";
 import { groupOperations } from "./authorized-operations.ts";
-import { ANSWER_ELEMENTS_MAX, answerEach, answerPartitions } from "./elements.ts";
+import { answerEach, answerPartitions, checkElementCount } from "./elements.ts";
+import {
+  byPermission,
+  committedIn,
+  hasTopicIds,
+  partitionOf,
+  topicErrors,
+  withError,
+  withErrors,
+} from "./offset-topics.ts";
+import type { TopicKey } from "./offset-topics.ts";
 
 const GROUP = 0;
 const TRANSACTION = 1;
@@ -31,8 +39,6 @@ const SEVERAL_COORDINATORS_SINCE = 4;
 const SEVERAL_GROUPS_SINCE = 8;
 /** From this version on, SyncGroup must name the protocol. */
 const PROTOCOL_REQUIRED_SINCE = 5;
-/** From this version on, OffsetCommit and OffsetFetch name topics by their ids. */
-const TOPIC_IDS_SINCE = 10;
 /** From this version on, DescribeGroups has an error for an unknown group. */
 const NOT_FOUND_SINCE = 6;
 /** The type of all groups here, in contrast to those of the new protocol (KIP-848). */
@@ -41,7 +47,7 @@ const CLASSIC = "classic";
 /** Bytes of a request are views of it, which would keep all of it in memory. */
 const copyOf = (bytes: Uint8Array): Uint8Array => new Uint8Array(bytes);
 
-/** The leader of the cluster coordinates all groups. */
+/** The leader of the cluster coordinates all groups and transactions. */
 export function findCoordinator(
   { keyType, coordinatorKeys }: RequestOf<typeof FIND_COORDINATOR>,
   call: KafkaCall,
@@ -68,12 +74,14 @@ function coordinatorOf(keyType: number, call: KafkaCall): Found {
     port: -1,
   });
   if (keyType === TRANSACTION) {
-    return refuse(KAFKA_ERROR.transactionalIdDenied, "transactions are not supported");
-  }
-  if (keyType !== GROUP)
+    const isDenied =
+      !call.mayUseCluster("monitor") && call.access("EndTxn")?.refusalAtStart() !== undefined;
+    if (isDenied) return refuse(KAFKA_ERROR.transactionalIdDenied, "the client may not produce");
+  } else if (keyType !== GROUP) {
     return refuse(KAFKA_ERROR.invalidRequest, "this is no kind of coordinator");
-  if (!call.isAllowedSomewhere)
+  } else if (!call.isAllowedSomewhere) {
     return refuse(KAFKA_ERROR.groupDenied, "the client may not consume");
+  }
   const { list, leaderId } = call.brokers;
   const leader = list.find(({ nodeId }) => nodeId === leaderId);
   if (leader === undefined) {
@@ -162,12 +170,7 @@ export async function offsetCommit(
   const { groupId, groupInstanceId, memberId, generationIdOrMemberEpoch, topics } = request;
   if (!call.isAllowedSomewhere) return { topics: withError(topics, KAFKA_ERROR.groupDenied) };
   const { allowed, denied } = await byPermission(call, topics);
-  const placed = await answerPartitions(allowed, (each, topic) => ({
-    ...partitionOf(call, topic, each.partitionIndex),
-    offset: each.committedOffset,
-    leaderEpoch: each.committedLeaderEpoch,
-    metadata: each.committedMetadata,
-  }));
+  const offsets = await committedIn(call, allowed);
   const { errorCodes } = await call.coordinator.handle<"commit">(
     groupId,
     {
@@ -176,7 +179,7 @@ export async function offsetCommit(
       memberId,
       instanceId: groupInstanceId,
       generationId: generationIdOrMemberEpoch,
-      offsets: placed.flatMap(({ partitions }) => partitions),
+      offsets,
     },
     call.client,
   );
@@ -205,80 +208,6 @@ export async function offsetDelete(
   return { errorCode, topics: isOk ? [...withErrors(allowed, errorCodes), ...denied] : [] };
 }
 
-/** A topic as a request has it: by its name, or in later versions by its id. */
-interface TopicKey {
-  readonly name: string;
-  readonly topicId?: string | undefined;
-}
-
-interface AskedTopic extends TopicKey {
-  readonly partitions: readonly { readonly partitionIndex: number }[];
-}
-
-interface AnsweredTopic extends TopicKey {
-  readonly partitions: readonly { readonly partitionIndex: number; readonly errorCode: number }[];
-}
-
-/** The topics that the client may use, and the answers for the others. */
-async function byPermission<Topic extends AskedTopic>(
-  call: KafkaCall,
-  topics: readonly Topic[],
-): Promise<{ readonly allowed: readonly Topic[]; readonly denied: readonly AnsweredTopic[] }> {
-  const errorCodes = await topicErrors(call, topics);
-  return {
-    allowed: topics.filter((_, at) => errorCodes[at] === KAFKA_ERROR.none),
-    denied: topics.flatMap((topic, at) => {
-      const errorCode = errorCodes[at] as number;
-      return errorCode === KAFKA_ERROR.none ? [] : withError([topic], errorCode);
-    }),
-  };
-}
-
-/** For each topic, why the client cannot use it. An unknown name is no reason. */
-function topicErrors(call: KafkaCall, topics: readonly TopicKey[]): Promise<number[]> {
-  const access = call.access();
-  const decided = new Map<string, boolean>();
-  return answerEach(topics, (topic) => {
-    const name = nameOf(call, topic);
-    if (name === undefined) return KAFKA_ERROR.unknownTopicId;
-    if (access === undefined) return KAFKA_ERROR.none;
-    if (!decided.has(name)) decided.set(name, isAllowed(access, name));
-    return decided.get(name) === true ? KAFKA_ERROR.none : KAFKA_ERROR.topicDenied;
-  });
-}
-
-/** Undefined if no topic has the id. */
-function nameOf(call: KafkaCall, { name, topicId = "" }: TopicKey): string | undefined {
-  return call.version < TOPIC_IDS_SINCE ? name : call.topicWithId(topicId);
-}
-
-function withError(topics: readonly AskedTopic[], errorCode: number): AnsweredTopic[] {
-  return topics.map(({ name, topicId, partitions }) => ({
-    name,
-    topicId,
-    partitions: partitions.map(({ partitionIndex }) => ({ partitionIndex, errorCode })),
-  }));
-}
-
-/** The codes have the order of the partitions in the request. */
-function withErrors(topics: readonly AskedTopic[], errorCodes: readonly number[]): AnsweredTopic[] {
-  let at = 0;
-  return topics.map(({ name, topicId, partitions }) => ({
-    name,
-    topicId,
-    partitions: partitions.map(({ partitionIndex }) => ({
-      partitionIndex,
-      errorCode: errorCodes[at++] ?? KAFKA_ERROR.unknown,
-    })),
-  }));
-}
-
-function partitionOf(call: KafkaCall, key: TopicKey, partition: number): NamedPartition {
-  const topic = nameOf(call, key);
-  const log = topic === undefined ? undefined : call.topics.partition({ topic, partition });
-  return { topicId: log?.topicId, partition };
-}
-
 type FetchedTopics = readonly {
   readonly name: string;
   readonly topicId?: string | undefined;
@@ -297,26 +226,40 @@ interface AskedGroup {
   readonly topics: readonly (TopicKey & { readonly partitionIndexes: readonly number[] })[] | null;
 }
 
-/** The committed offsets. A partition without one has the offset −1 and no error. */
+const NOTHING_PENDING: ReadonlyMap<string, readonly GroupPartition[]> = new Map();
+
+/**
+ * The committed offsets. A partition without one has the offset −1 and no error. With `requireStable`, a
+ * partition whose offset a transaction may still change has an error, after which the client asks again.
+ */
 export async function offsetFetch(
-  { groupId, topics, groups }: RequestOf<typeof OFFSET_FETCH>,
+  { groupId, topics, groups, requireStable }: RequestOf<typeof OFFSET_FETCH>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof OFFSET_FETCH>> {
   const isSingle = call.version < SEVERAL_GROUPS_SINCE;
   const asked = isSingle ? [{ groupId, topics }] : mergedById(groups);
-  checkPartitionsCount(asked);
+  const named = asked.flatMap((each) => each.topics ?? []);
+  checkElementCount("OffsetFetch", named, ({ partitionIndexes }) => partitionIndexes.length);
   // A former leader does not have the latest commits.
-  const errorCode = await call.topics.readBarrier(call.ending).then(
+  const barrierError = await call.topics.readBarrier(call.ending).then(
     () => refusalOf(call),
     () => KAFKA_ERROR.notCoordinator,
   );
+  const mustWait = requireStable && barrierError === KAFKA_ERROR.none;
+  const groupIds = new Set(mustWait ? asked.map((each) => each.groupId) : []);
+  // Offsets that are read afterwards include those that are not pending any more.
+  const pending =
+    groupIds.size === 0
+      ? NOTHING_PENDING
+      : await call.coordinator.transactions.pendingIn(groupIds).catch(() => undefined);
+  const errorCode = pending === undefined ? KAFKA_ERROR.notCoordinator : barrierError;
   const readable = await answerEach(asked, async (each) => {
     const refusal =
       errorCode === KAFKA_ERROR.none ? await errorAbout(each.groupId, call) : errorCode;
     if (refusal !== KAFKA_ERROR.none) return { code: refusal, topics: [], offsets: undefined };
     const offsets = call.coordinator.offsetsOf(each.groupId);
     if (offsets === undefined) return { code: KAFKA_ERROR.notCoordinator, topics: [], offsets };
-    return { code: refusal, topics: each.topics, offsets };
+    return { code: refusal, topics: each.topics, offsets, pending: pending?.get(each.groupId) };
   });
   const codes = readable.map(({ code }) => code);
   const found = await fetched(call, readable);
@@ -353,36 +296,44 @@ function mergedById(groups: readonly AskedGroup[]): AskedGroup[] {
   }));
 }
 
-/** Numbers are not counted when a request is read, but each of these gets an element in the answer. */
-function checkPartitionsCount(groups: readonly AskedGroup[]): void {
-  let count = 0;
-  for (const { topics } of groups) {
-    for (const { partitionIndexes } of topics ?? []) count += partitionIndexes.length;
-  }
-  if (count <= ANSWER_ELEMENTS_MAX) return;
-  const message = `OffsetFetch names ${count} partitions; the limit is ${ANSWER_ELEMENTS_MAX}`;
-  throw new ProglogError("INVALID_ARGUMENT", message);
+interface ReadableGroup extends Pick<AskedGroup, "topics"> {
+  /** Undefined if the group cannot be read. */
+  readonly offsets: GroupOffsets | undefined;
+  readonly pending?: readonly GroupPartition[] | undefined;
 }
 
-/** The offsets of each group. A group that cannot be read has none. */
+const keyOf = ({ topicId, partition }: GroupPartition): string => `${topicId}/${partition}`;
+
+/** The offsets of each group. */
 async function fetched(
   call: KafkaCall,
-  groups: readonly (Pick<AskedGroup, "topics"> & { readonly offsets: GroupOffsets | undefined })[],
+  groups: readonly ReadableGroup[],
 ): Promise<FetchedTopics[]> {
-  const asked = await answerEach(groups, ({ offsets, topics }) =>
-    (topics === null ? storedTopics(call, offsets) : withoutRepeatedPartitions(topics)).map(
-      ({ name, topicId, partitionIndexes: partitions }) => ({ offsets, name, topicId, partitions }),
-    ),
-  );
+  const asked = await answerEach(groups, ({ offsets, topics, pending }) => {
+    const unstable = pending && new Set(pending.map(keyOf));
+    return (topics === null ? storedTopics(call, offsets) : withoutRepeatedPartitions(topics)).map(
+      ({ name, topicId, partitionIndexes: partitions }) => ({
+        offsets,
+        unstable,
+        name,
+        topicId,
+        partitions,
+      }),
+    );
+  });
   const all = asked.flat();
   const errorCodes = await topicErrors(call, all);
   const checked = all.map((topic, at) => ({ ...topic, refusal: errorCodes[at] as number }));
   const answers = await answerPartitions(checked, (partitionIndex, topic) => {
-    const { offsets, refusal } = topic;
+    const { offsets, unstable, refusal } = topic;
     if (refusal !== KAFKA_ERROR.none) return nothingAt(partitionIndex, refusal);
     const { topicId } = partitionOf(call, topic, partitionIndex);
-    const stored =
-      topicId === undefined ? undefined : offsets?.at({ topicId, partition: partitionIndex });
+    if (topicId === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
+    const place = { topicId, partition: partitionIndex };
+    if (unstable?.has(keyOf(place)) === true) {
+      return nothingAt(partitionIndex, KAFKA_ERROR.unstableOffset);
+    }
+    const stored = offsets?.at(place);
     if (stored === undefined) return nothingAt(partitionIndex, KAFKA_ERROR.none);
     const { offset: committedOffset, leaderEpoch: committedLeaderEpoch, metadata } = stored;
     const errorCode = KAFKA_ERROR.none;
@@ -430,7 +381,7 @@ function storedTopics(
     const name = call.topics.withId(id)?.name;
     const isShown = name !== undefined && access?.allows(name) !== false;
     if (!isShown) return [];
-    const topicId = call.version < TOPIC_IDS_SINCE ? undefined : call.topicIdOf(id);
+    const topicId = hasTopicIds(call) ? call.topicIdOf(id) : undefined;
     return [{ name, topicId, partitionIndexes }];
   }).flat();
 }

@@ -4,6 +4,8 @@ import type { Api, ApiTable, RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import * as limits from "../limits.ts";
 import {
+  ADD_OFFSETS_TO_TXN,
+  ADD_PARTITIONS_TO_TXN,
   ALTER_CONFIGS,
   API_VERSIONS,
   CREATE_ACLS,
@@ -18,6 +20,9 @@ import {
   DESCRIBE_CONFIGS,
   DESCRIBE_GROUPS,
   DESCRIBE_LOG_DIRS,
+  DESCRIBE_PRODUCERS,
+  DESCRIBE_TRANSACTIONS,
+  END_TXN,
   FETCH,
   FIND_COORDINATOR,
   HEARTBEAT,
@@ -27,6 +32,7 @@ import {
   LEAVE_GROUP,
   LIST_GROUPS,
   LIST_OFFSETS,
+  LIST_TRANSACTIONS,
   METADATA,
   OFFSET_COMMIT,
   OFFSET_DELETE,
@@ -36,12 +42,18 @@ import {
   SASL_AUTHENTICATE,
   SASL_HANDSHAKE,
   SYNC_GROUP,
+  TXN_OFFSET_COMMIT,
 } from "../messages/index.ts";
 import type { WireReader, WireWriter } from "../wire.ts";
 import * as sizes from "./answer-sizes.ts";
 import * as cluster from "./cluster.ts";
 import * as configs from "./configs.ts";
 import { deleteTopics } from "./delete-topics.ts";
+import {
+  describeProducers,
+  describeTransactions,
+  listTransactions,
+} from "./describe-transactions.ts";
 import { fetch } from "./fetch.ts";
 import * as groups from "./groups.ts";
 import { metadata } from "./metadata.ts";
@@ -49,7 +61,8 @@ import { listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
 import { initProducerId, produce } from "./produce.ts";
 import { saslAuthenticate, saslHandshake } from "./sasl.ts";
 import * as topics from "./topics.ts";
-import { identityError } from "./versions.ts";
+import * as transactions from "./transactions.ts";
+import { FEATURES, identityError } from "./versions.ts";
 
 /** Writes the response, in steps between which other work can run. */
 export type WriteAnswer = (writer: WireWriter) => Generator<void, void>;
@@ -167,6 +180,17 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(DESCRIBE_GROUPS, groups.describeGroups, { answerBytes: sizes.describeGroups }),
     handler(LIST_GROUPS, groups.listGroups, { answerBytes: sizes.listGroups }),
     handler(DELETE_GROUPS, groups.deleteGroups),
+    handler(ADD_PARTITIONS_TO_TXN, transactions.addPartitionsToTxn, {
+      answerBytes: sizes.addPartitionsToTxn,
+    }),
+    handler(ADD_OFFSETS_TO_TXN, transactions.addOffsetsToTxn),
+    handler(TXN_OFFSET_COMMIT, transactions.txnOffsetCommit),
+    handler(END_TXN, transactions.endTxn),
+    handler(DESCRIBE_PRODUCERS, describeProducers, { answerBytes: sizes.describeProducers }),
+    handler(DESCRIBE_TRANSACTIONS, describeTransactions, {
+      answerBytes: sizes.describeTransactions,
+    }),
+    handler(LIST_TRANSACTIONS, listTransactions, { answerBytes: sizes.listTransactions }),
     handler(CREATE_TOPICS, topics.createTopics, { answerBytes: sizes.createTopics }),
     handler(DELETE_TOPICS, deleteTopics, { answerBytes: sizes.deleteTopics }),
     handler(CREATE_PARTITIONS, topics.createPartitions),
@@ -196,5 +220,5 @@ export function supportedVersions(errorCode = 0): ResponseOf<typeof API_VERSIONS
     minVersion: api.min,
     maxVersion: api.max,
   }));
-  return { errorCode, apiKeys };
+  return { errorCode, apiKeys, ...FEATURES };
 }

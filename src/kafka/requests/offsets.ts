@@ -1,4 +1,5 @@
 import { ProglogError } from "../../base/index.ts";
+import type { Isolation } from "../../base/index.ts";
 import { firstAtTime, newestRecord, SEARCH_MEMORY_BYTES } from "../../service/index.ts";
 import type { PartitionReader, TimedOffset } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
@@ -7,22 +8,32 @@ import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
 import type { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "../messages/index.ts";
 import { answerPartitions } from "./elements.ts";
+import { isolationOf } from "./isolation.ts";
 
 const NO_EPOCH = -1;
 /** The time in an answer whose offset was not looked up by time. */
 const NO_TIME = -1;
 const NOTHING: TimedOffset = { offset: -1, timestamp: NO_TIME };
 
-type Find = (log: PartitionReader, call: KafkaCall) => TimedOffset | Promise<TimedOffset>;
+type Find = (
+  log: PartitionReader,
+  call: KafkaCall,
+  isolation: Isolation,
+) => TimedOffset | Promise<TimedOffset>;
 
 const start: Find = (log) => ({ offset: log.lowestOffset, timestamp: NO_TIME });
+const end: Find = (log, _call, isolation) => ({
+  offset: isolation === "committed" ? log.stableOffset : log.highWatermark,
+  timestamp: NO_TIME,
+});
+const newest: Find = (log, call) => search(call, () => newestRecord(log, call.ending));
 
 /** What negative times ask for, and the first version with each. There is no remote storage. */
 const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find: Find }> = new Map(
   [
-    [-1, { since: 1, find: (log) => ({ offset: log.highWatermark, timestamp: NO_TIME }) }],
+    [-1, { since: 1, find: end }],
     [-2, { since: 1, find: start }],
-    [-3, { since: 7, find: (log, call) => search(call, () => newestRecord(log, call.ending)) }],
+    [-3, { since: 7, find: newest }],
     // The first offset on the local disk, the last one in remote storage, and the next one to upload.
     [-4, { since: 8, find: start }],
     [-5, { since: 9, find: () => NOTHING }],
@@ -32,10 +43,11 @@ const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find
 
 /** The first offset at or after a time, or that of a special time, for each partition. */
 export async function listOffsets(
-  { topics }: RequestOf<typeof LIST_OFFSETS>,
+  { topics, isolationLevel }: RequestOf<typeof LIST_OFFSETS>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_OFFSETS>> {
   const access = call.access();
+  const isolation = isolationOf(isolationLevel);
   const { term } = call.topics.servers();
   const answers = await answerPartitions(topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
@@ -50,7 +62,7 @@ export async function listOffsets(
       return { partitionIndex, errorCode: KAFKA_ERROR.unsupportedVersion };
     }
     try {
-      const found = await (special?.find(log, call) ??
+      const found = await (special?.find(log, call, isolation) ??
         search(call, () => firstAtTime(log, timestamp, call.ending)));
       const leaderEpoch = found.offset === NOTHING.offset ? NO_EPOCH : term;
       return { partitionIndex, errorCode: KAFKA_ERROR.none, ...found, leaderEpoch };

@@ -1,5 +1,4 @@
 import {
-  BATCH_ATTRIBUTES,
   BATCH_CODEC,
   BATCH_MAGIC,
   BATCH_OVERHEAD_BYTES,
@@ -7,18 +6,21 @@ import {
   batchCodec,
   checkBatchChecksum,
   isInternalName,
+  isTransactionalBatch,
   hasAppendTimes,
   ProglogError,
   readBatchHeader,
   settingOf,
+  transactionRefusalOf,
 } from "../../base/index.ts";
-import type { TopicSettings } from "../../base/index.ts";
+import type { TopicSettings, TransactionalAppend } from "../../base/index.ts";
 import type { CallAccess, PartitionReader } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { batchErrorOf, KAFKA_ERROR } from "../errors.ts";
 import * as limits from "../limits.ts";
 import type { INIT_PRODUCER_ID, PRODUCE } from "../messages/index.ts";
+import { initTransactions } from "./transactions.ts";
 
 type Topics = ResponseOf<typeof PRODUCE>["responses"];
 type PartitionAnswer = Topics[number]["partitionResponses"][number];
@@ -27,6 +29,10 @@ type PartitionAnswer = Topics[number]["partitionResponses"][number];
 const VERSION_MIN = 3;
 /** Consumers that use earlier versions cannot decompress zstd (KIP-110). */
 const ZSTD_SINCE = 7;
+/** From this version on, a batch outside of its transaction has an error from which the client can recover. */
+const ABORTABLE_SINCE = 11;
+/** From this version on, a batch adds its partition to the transaction (KIP-890). */
+const ADDS_PARTITION_SINCE = 12;
 /** From this version on, requests name topics by their ids. */
 const TOPIC_IDS_SINCE = 13;
 const NO_ANSWER = 0;
@@ -43,7 +49,9 @@ export async function produce(
   request: RequestOf<typeof PRODUCE>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof PRODUCE> | undefined> {
-  const { acks, timeoutMs, topicData } = request;
+  const { transactionalId, acks, timeoutMs, topicData } = request;
+  const addsPartition = call.version >= ADDS_PARTITION_SINCE;
+  const transaction = transactionalId === null ? undefined : { transactionalId, addsPartition };
   const refusal = refusalOf(call.version, acks);
   const access = call.access();
   // Kafka's timeout begins after its own write, so a single broker appends even without any time.
@@ -57,7 +65,8 @@ export async function produce(
       const partitions = partitionData.map(({ index, records }) => {
         const log = refusal ?? partitionOf(call, topic, index, access);
         const { signal } = timeout;
-        return append(call, log, { topic: topic ?? topicId, index, records, timeout: signal });
+        const sent = { topic: topic ?? topicId, index, records, transaction, timeout: signal };
+        return append(call, log, sent);
       });
       return { topicId, name, partitions };
     });
@@ -97,6 +106,8 @@ interface PartitionRecords {
   readonly topic: string;
   readonly index: number;
   readonly records: Uint8Array | null;
+  /** Applies only if the batch is transactional. */
+  readonly transaction: TransactionalAppend | undefined;
   readonly timeout: AbortSignal;
 }
 
@@ -104,10 +115,11 @@ interface PartitionRecords {
 async function append(
   call: KafkaCall,
   log: PartitionReader | number,
-  { topic, index, records, timeout }: PartitionRecords,
+  { topic, index, records, transaction, timeout }: PartitionRecords,
 ): Promise<PartitionAnswer> {
   const batch = records ?? new Uint8Array();
-  const refused = typeof log === "number" ? undefined : batchError(batch, call.version);
+  const refused =
+    typeof log === "number" ? undefined : batchError(batch, call.version, transaction);
   if (refused !== undefined) {
     const { errorCode, errorMessage } = refused;
     return { index, errorCode, baseOffset: -1, errorMessage };
@@ -123,7 +135,14 @@ async function append(
     checkSize(batch, settingsOf(call, log));
     const { origin } = call;
     const adoptsProducer = refusal === undefined;
-    const options = { to: log, stream, origin, adoptsProducer, signal: timeout };
+    const options = {
+      to: log,
+      stream,
+      origin,
+      adoptsProducer,
+      transaction: isTransactionalBatch(batch) ? transaction : undefined,
+      signal: timeout,
+    };
     const { baseOffset, timestampMs } = await call.topics.appendBatch(batch, options);
     order.end(partition, header, stream);
     const { lowestOffset: logStartOffset } = log;
@@ -135,7 +154,12 @@ async function append(
     // The refused batch is still missing, so the client must send both again.
     const error = refusal !== undefined && IS_MISSING.has(own.code) ? refusal : own;
     const { message: errorMessage } = error;
-    return { index, errorCode: produceErrorOf(error, batch), baseOffset: -1, errorMessage };
+    return {
+      index,
+      errorCode: produceErrorOf(error, batch, call.version),
+      baseOffset: -1,
+      errorMessage,
+    };
   }
 }
 
@@ -158,11 +182,13 @@ function refusalWith(errorCode: number): ProglogError {
   return new ProglogError("UNAVAILABLE", message, { details, notAppended: true });
 }
 
-function produceErrorOf(error: ProglogError, batch: Uint8Array): number {
+function produceErrorOf(error: ProglogError, batch: Uint8Array, version: number): number {
   const { kafka } = error.details;
   if (kafka !== undefined) return Number(kafka);
   // This batch was refused because of an earlier one. Clients take the code of that one for success.
   if (error.code === "DUPLICATE_SEQUENCE" && error.notAppended) return KAFKA_ERROR.requestTimedOut;
+  const isOutside = transactionRefusalOf(error) === "invalid-state" && isTransactionalBatch(batch);
+  if (isOutside && version >= ABORTABLE_SINCE) return KAFKA_ERROR.transactionAbortable;
   return hasWrongChecksum(error, batch) ? KAFKA_ERROR.corruptMessage : batchErrorOf(error);
 }
 
@@ -172,13 +198,17 @@ interface BatchError {
 }
 
 /** What Kafka checks and the log does not, or not with its own error. */
-function batchError(batch: Uint8Array, version: number): BatchError | undefined {
+function batchError(
+  batch: Uint8Array,
+  version: number,
+  transaction: TransactionalAppend | undefined,
+): BatchError | undefined {
   const invalid = (errorMessage: string): BatchError => ({
     errorCode: KAFKA_ERROR.invalidRecord,
     errorMessage,
   });
   if (batch.length < BATCH_OVERHEAD_BYTES) return invalid("there is no record batch");
-  const { attributes, baseOffset, magic } = readBatchHeader(batch);
+  const { baseOffset, magic } = readBatchHeader(batch);
   if (magic !== BATCH_MAGIC) {
     return invalid(`a batch has magic ${magic}; only ${BATCH_MAGIC} is supported`);
   }
@@ -187,8 +217,8 @@ function batchError(batch: Uint8Array, version: number): BatchError | undefined 
     const errorMessage = `a client needs version ${ZSTD_SINCE} of Produce for zstd`;
     return { errorCode: KAFKA_ERROR.unsupportedCompression, errorMessage };
   }
-  if ((attributes & BATCH_ATTRIBUTES.transactional) === 0) return undefined;
-  const errorMessage = "transactions are not supported";
+  if (transaction !== undefined || !isTransactionalBatch(batch)) return undefined;
+  const errorMessage = "a batch is transactional, but its request has no transactional id";
   return { errorCode: KAFKA_ERROR.transactionalIdDenied, errorMessage };
 }
 
@@ -205,21 +235,17 @@ function hasWrongChecksum({ code }: ProglogError, batch: Uint8Array): boolean {
   }
 }
 
-/** Each call gets a new id, also a client that sends its earlier one. */
+/** Without a transactional id, each call gets a new id, also a client that sends its earlier one. */
 export async function initProducerId(
-  { transactionalId }: RequestOf<typeof INIT_PRODUCER_ID>,
+  request: RequestOf<typeof INIT_PRODUCER_ID>,
   call: KafkaCall,
 ): Promise<ResponseOf<typeof INIT_PRODUCER_ID>> {
+  const { transactionalId } = request;
+  if (transactionalId !== null) return initTransactions({ ...request, transactionalId }, call);
   const refuse = (errorCode: number): ResponseOf<typeof INIT_PRODUCER_ID> => ({
     errorCode,
     producerEpoch: -1,
   });
-  if (transactionalId !== null) {
-    call.services.observer.log("warn", "kafka.transactions-refused", {
-      reason: "transactions are not supported",
-    });
-    return refuse(KAFKA_ERROR.transactionalIdDenied);
-  }
   if (!call.isAllowedSomewhere) return refuse(KAFKA_ERROR.clusterDenied);
   try {
     const { id, epoch } = await call.topics.createProducer("", call.ending, call.origin);

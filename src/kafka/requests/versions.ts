@@ -1,8 +1,17 @@
-import type { RequestOf } from "../api.ts";
+import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { API_VERSIONS } from "../messages/index.ts";
+
+const TRANSACTION_VERSION = "transaction.version";
+
+/** With version 2 (KIP-890), clients send no AddPartitionsToTxn, and each transaction has its own epoch. */
+export const FEATURES: Omit<ResponseOf<typeof API_VERSIONS>, "errorCode" | "apiKeys"> = {
+  supportedFeatures: [{ name: TRANSACTION_VERSION, minVersion: 1, maxVersion: 2 }],
+  finalizedFeaturesEpoch: 1,
+  finalizedFeatures: [{ name: TRANSACTION_VERSION, minVersionLevel: 2, maxVersionLevel: 2 }],
+};
 
 /** The error code for a client that expects another server at this address (KIP-1242). */
 export function identityError(

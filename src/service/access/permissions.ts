@@ -154,6 +154,13 @@ export type KafkaApiName =
   | "Metadata"
   | "Produce"
   | "InitProducerId"
+  | "AddPartitionsToTxn"
+  | "AddOffsetsToTxn"
+  | "TxnOffsetCommit"
+  | "EndTxn"
+  | "DescribeProducers"
+  | "DescribeTransactions"
+  | "ListTransactions"
   | "Fetch"
   | "ListOffsets"
   | "OffsetForLeaderEpoch"
@@ -194,6 +201,15 @@ const KAFKA: Readonly<Record<KafkaApiName, Operation>> = {
   DescribeLogDirs: "list",
   InitProducerId: "createProducer",
   Produce: "produce",
+  // A transactional id also belongs to its first subject, and offsets need both of their permissions.
+  AddPartitionsToTxn: "produce",
+  AddOffsetsToTxn: "createProducer",
+  TxnOffsetCommit: "joinGroup",
+  EndTxn: "createProducer",
+  // For the client's own ids. With `monitor`, it sees all.
+  DescribeTransactions: "createProducer",
+  ListTransactions: "createProducer",
+  DescribeProducers: "describeTopic",
   Fetch: "consume",
   ListOffsets: "describeTopic",
   OffsetForLeaderEpoch: "describeTopic",

@@ -77,7 +77,7 @@ export async function askToProduce(interview: Interview): Promise<void> {
   await ask("more than max.message.bytes", batchOf(20), {}, "small");
 }
 
-/** Idempotent producers, and what is left of transactions. */
+/** Idempotent producers. */
 export async function askAsProducer(interview: Interview): Promise<void> {
   const noTransaction = { transactionalId: null, transactionTimeoutMs: 60_000 };
   // Kafka loads the coordinator of transactions first.
@@ -106,14 +106,11 @@ export async function askAsProducer(interview: Interview): Promise<void> {
   await send("the next batch of that producer", 3, 18, 123_456);
 
   const transactionalId = "transaction";
-  const transactional = { transactionalId, transactionTimeoutMs: 60_000 };
-  await interview.ask("InitProducerId for transactions", INIT_PRODUCER_ID, 4, transactional);
   const stamped = batchOf(1, FIRST_MS, { id, epoch: 1, sequence: 1 });
   const inTransaction = withAttributes(stamped, TRANSACTIONAL);
   const ask = (title: string, batch: Buffer, rest = {}) =>
     interview.ask(`Produce ${title}`, PRODUCE, 9, produceTo("numbered", batch, rest));
   await ask("a transactional batch without a transaction", inTransaction);
-  await ask("a transactional batch", inTransaction, { transactionalId });
   await ask("a plain batch with the name of a transaction", stamped, { transactionalId });
 }
 

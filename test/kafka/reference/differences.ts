@@ -19,7 +19,7 @@ function versions(question: string, from: number, to: number): string[] {
 
 const CONNECTIONS: readonly Reason[] = [
   {
-    reason: "There are no transactions, share groups, quotas, delegation tokens and inner APIs.",
+    reason: "There are no share groups, quotas, delegation tokens and inner APIs.",
     differences: each(versions("ApiVersions", 0, 5), { others: [ANY, []] }),
   },
   {
@@ -113,13 +113,6 @@ const RECORDS: readonly Reason[] = [
       ],
       { logStartOffset: [0, -1] },
     ),
-  },
-  {
-    reason: "There are no transactions.",
-    differences: {
-      "InitProducerId for transactions": { errorCode: [16, 53] },
-      "Produce a transactional batch": { errorCode: [19, 53] },
-    },
   },
   {
     reason: "There are no fetch sessions: each request names all partitions.",

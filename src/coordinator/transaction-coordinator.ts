@@ -1,0 +1,122 @@
+import type {
+  AddToTransaction,
+  AddTransactionOffsets,
+  EndTransaction,
+  InitTransactions,
+  ProducerIdentity,
+} from "../base/index.ts";
+import { changedPartitionsIn, groupIdIn } from "../groups/index.ts";
+import type { CommitReply, GroupPartition } from "../groups/index.ts";
+import type { TransactionCall, Transactions } from "../service/index.ts";
+
+/** What transactions need of the groups. All reject with `NOT_LEADER` if this server does not coordinate. */
+export interface TransactionGroups {
+  /** Creates the topic of the groups if it is missing. */
+  createTopic(): Promise<void>;
+  /** See `GroupLog.letAppend`. */
+  letAppend<Result>(append: () => Promise<Result>): Promise<Result>;
+}
+
+/**
+ * Passes the requests of transactional producers to the log, one of each transactional id at a time, and
+ * connects their offsets with the groups.
+ *
+ * An offset is pending from the moment at which its group accepts it until its transaction has ended. A
+ * member that gets the partition meanwhile must wait, or it would process the same records again.
+ */
+export class TransactionCoordinator {
+  readonly #transactions: Transactions;
+  readonly #groups: TransactionGroups;
+  /** Resolves after the last request of each id that has any in progress. */
+  readonly #lastRequests = new Map<string, Promise<unknown>>();
+  /** Entries that a group has accepted, until the log has them. */
+  readonly #accepted = new Set<Uint8Array>();
+
+  constructor(transactions: Transactions, groups: TransactionGroups) {
+    this.#transactions = transactions;
+    this.#groups = groups;
+  }
+
+  init(request: InitTransactions, call: TransactionCall): Promise<ProducerIdentity> {
+    return this.#inTurn(request, () => this.#transactions.init(request, call));
+  }
+
+  addPartitions(request: AddToTransaction, call: TransactionCall): Promise<void> {
+    return this.#inTurn(request, () => this.#transactions.addPartitions(request, call));
+  }
+
+  /**
+   * Stores the offsets that `check` accepts. Resolves with its error codes, and with the error of the log,
+   * which concerns the accepted offsets.
+   */
+  addOffsets(
+    request: Omit<AddTransactionOffsets, "entry">,
+    call: TransactionCall,
+    check: () => Promise<CommitReply>,
+  ): Promise<{ readonly errorCodes: readonly number[]; readonly error?: unknown }> {
+    return this.#inTurn(request, async () => {
+      await this.#groups.createTopic();
+      const { errorCodes, entry } = await check();
+      if (entry === undefined) return { errorCodes };
+      this.#accepted.add(entry);
+      try {
+        await this.#transactions.addOffsets({ ...request, entry }, call);
+        return { errorCodes };
+      } catch (error) {
+        return { errorCodes, error };
+      } finally {
+        this.#accepted.delete(entry);
+      }
+    });
+  }
+
+  /** After a commit, the table of the groups has the offsets. */
+  end(request: EndTransaction, call: TransactionCall): Promise<ProducerIdentity> {
+    const { transactionalId, producer, commit } = request;
+    const end = (): Promise<ProducerIdentity> => this.#transactions.end(request, call);
+    return this.#inTurn(request, () => {
+      const hasOffsets =
+        commit && this.#transactions.pendingOffsets(transactionalId, producer).length > 0;
+      return hasOffsets ? this.#groups.letAppend(end) : end();
+    });
+  }
+
+  /**
+   * The partitions with pending offsets, for those of the groups that have any. When it resolves, the
+   * table has the offsets of all transactions that had ended at the call.
+   */
+  async pendingIn(groupIds: ReadonlySet<string>): Promise<Map<string, GroupPartition[]>> {
+    const pending = new Map<string, GroupPartition[]>();
+    if (!this.#transactions.hasIds) return pending;
+    for (const entry of this.#pendingEntries()) {
+      const groupId = groupIdIn(entry);
+      if (!groupIds.has(groupId)) continue;
+      const partitions = pending.get(groupId) ?? [];
+      pending.set(groupId, partitions);
+      for (const partition of changedPartitionsIn(entry)) partitions.push(partition);
+    }
+    await this.#groups.letAppend(() => Promise.resolve());
+    return pending;
+  }
+
+  *#pendingEntries(): Generator<Uint8Array, void> {
+    yield* this.#accepted;
+    yield* this.#transactions.allPendingOffsets();
+  }
+
+  /** A connection has one request in progress, so the connections limit the queues. */
+  #inTurn<Result>(
+    { transactionalId }: { readonly transactionalId: string },
+    run: () => Promise<Result>,
+  ): Promise<Result> {
+    const result = this.#lastRequests.get(transactionalId)?.then(run) ?? run();
+    const forget = (): void => {
+      if (this.#lastRequests.get(transactionalId) === last) {
+        this.#lastRequests.delete(transactionalId);
+      }
+    };
+    const last: Promise<void> = result.then(forget, forget);
+    this.#lastRequests.set(transactionalId, last);
+    return result;
+  }
+}
