@@ -29,7 +29,7 @@ export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./clea
 export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
-export { encodeFrames, FrameReader, type Frames } from "./copy/frames.ts";
+export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
 export { cursorOfMarker, ReplayedState } from "./copy/replayed-state.ts";
 export {
   type DataDirectory,

@@ -39,6 +39,8 @@ export const segmentsAheadWhileWritingMax = 3;
 export const scanChunkBytes: number = 1 * MiB;
 /** The entries that a copy of the log reads or decodes in one turn of the event loop. */
 export const copyStepBytes: number = 512 * KiB;
+/** A copy of the log uses the stored frame of an entry with this payload, instead of encoding it again. */
+export const reusedFrameBytesMin: number = 32 * KiB;
 /** A segment's side or index file; larger files are invalid. */
 export const sideFileBytesMax: number = 64 * MiB;
 /** The most recent batches in memory, so that readers at the end of the log need no disk reads. */

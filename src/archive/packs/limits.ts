@@ -9,6 +9,12 @@ const MiB = 1024 * 1024;
 export const packBytesMax: number = 129 * MiB;
 /** A tail object ends after this size of entries. */
 export const tailObjectBytesMax: number = 16 * MiB;
+/**
+ * The entry that a read cuts is read again, so a read of the log is as long as this many entries like
+ * the last one, within `copyStepBytes` and this size.
+ */
+export const readEntriesMin = 16;
+export const readBytesMax: number = 2 * MiB;
 /** A pack is rewritten if removed records are at least this share of its entries. */
 export const rewrittenShareMin = 0.5;
 /** The entries that a restore has appended and that are not durable yet: twice this size. */

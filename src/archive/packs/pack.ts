@@ -1,5 +1,6 @@
 /** Builds packs and tail objects from entries. */
 import { createHash } from "node:crypto";
+import type { Hash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   assert,
@@ -45,6 +46,11 @@ export interface NamedPack {
    * `UNAVAILABLE` that is not retryable: make the pack again.
    */
   readonly body: ObjectBody;
+}
+
+export interface PackOptions {
+  /** Computes the MD5 of the body together with the row, for a store that needs it. */
+  readonly needsMd5?: boolean | undefined;
 }
 
 type Chunks = ObjectBody["chunks"];
@@ -98,17 +104,19 @@ export class PackBuilder {
   readonly #start: PrefixMarker;
   readonly #side: Uint8Array;
   readonly #indexes: Indexes;
-  readonly #hash = createHash("sha256");
+  readonly #sha256 = createHash("sha256");
+  readonly #md5: Hash | undefined;
 
-  private constructor(start: PrefixMarker) {
+  private constructor(start: PrefixMarker, { needsMd5 }: PackOptions) {
+    this.#md5 = needsMd5 === true ? createHash("md5") : undefined;
     this.entries = new EntryFacts(cursorOfMarker(start));
     this.#start = start;
     this.#side = logWire.encodeMarker(start);
     this.#indexes = new Indexes(start.previousTerm);
   }
 
-  static async after(start: PrefixMarker): Promise<PackBuilder> {
-    const builder = new PackBuilder(start);
+  static async after(start: PrefixMarker, options: PackOptions = {}): Promise<PackBuilder> {
+    const builder = new PackBuilder(start, options);
     await builder.#hashInSteps(builder.#side);
     return builder;
   }
@@ -119,7 +127,7 @@ export class PackBuilder {
     for (let at = 0; at < entries.length; at++)
       this.#indexes.note(entries[at] as Entry, logBytes + (positions[at] as number));
     this.entries.add(frames);
-    this.#hash.update(bytes);
+    this.#hash(bytes);
   }
 
   /** `frames` yields the bytes of all added frames again. */
@@ -147,14 +155,15 @@ export class PackBuilder {
         time: time.length,
         parts: parts.length,
       },
-      sha256: new Uint8Array(this.#hash.digest()),
+      sha256: new Uint8Array(this.#sha256.digest()),
     };
     const erased = { erasures: entries.erasures.all, earlierErasures: erasuresIn(start.state) };
-    return prepared(facts, erased, async function* () {
+    async function* sections(): AsyncGenerator<Uint8Array> {
       yield* inSteps(side);
       yield* frames();
       for (const section of [index, time, parts]) yield* inSteps(section);
-    });
+    }
+    return prepared(facts, erased, sections, this.#md5);
   }
 
   async #encodeParts(logBytes: number): Promise<Uint8Array> {
@@ -167,9 +176,14 @@ export class PackBuilder {
     return concatBytes(pieces);
   }
 
+  #hash(bytes: Uint8Array): void {
+    this.#sha256.update(bytes);
+    this.#md5?.update(bytes);
+  }
+
   async #hashInSteps(bytes: Uint8Array): Promise<void> {
     for (const step of inSteps(bytes)) {
-      this.#hash.update(step);
+      this.#hash(step);
       if (step.length < bytes.length) await nextTurn();
     }
   }
@@ -203,15 +217,18 @@ function prepared(
   facts: RowFacts,
   erased: Pick<Pack, "erasures" | "earlierErasures">,
   sections: Chunks,
+  sectionsMd5?: Hash,
 ): Pack {
   assert(facts.after.index > facts.before.index, "an object has at least one entry");
   const named = ({ epoch, serial }: RowName): NamedPack => {
     const row = { ...facts, epoch, serial };
+    const end = encodeRow(row);
     async function* chunks(): AsyncGenerator<Uint8Array> {
       yield* sections();
-      yield encodeRow(row);
+      yield end;
     }
-    return { key: keyOf(row), row, body: { sizeBytes: objectBytes(row), chunks } };
+    const md5 = sectionsMd5?.copy().update(end).digest();
+    return { key: keyOf(row), row, body: { sizeBytes: objectBytes(row), md5, chunks } };
   };
   return { ...erased, facts, named };
 }

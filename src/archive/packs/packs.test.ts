@@ -26,7 +26,7 @@ async function put(store: MemoryStore, pack: Pack, serial = 0): Promise<Row> {
 async function packAll(store: MemoryStore, source: PackSource, from = 1): Promise<Row[]> {
   const rows: Row[] = [];
   for (let next = from; next <= source.commitIndex; next = rows.at(-1)?.after.index ?? 0)
-    rows.push(await put(store, await source.pack(next, source.commitIndex)));
+    rows.push(await put(store, await source.pack(next, source.commitIndex, store)));
   return rows;
 }
 

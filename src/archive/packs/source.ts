@@ -1,11 +1,13 @@
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { crc32 } from "node:zlib";
 import { NOT_RETRYABLE, ProglogError } from "../../base/index.ts";
-import { encodeFrames } from "../../log/index.ts";
+import { framesInSteps } from "../../log/index.ts";
 import type { Cursor, Frames, Log, SideState } from "../../log/index.ts";
+import type { CallOptions } from "../stores/object-store.ts";
 import { throwIfAborted } from "../stores/retry.ts";
 import * as limits from "./limits.ts";
 import { EntryFacts, PackBuilder, tailObject } from "./pack.ts";
-import type { Pack } from "./pack.ts";
+import type { Pack, PackOptions } from "./pack.ts";
 import { streamEnd, streamFrames, streamStart } from "./stream.ts";
 
 /** A log after a read barrier. */
@@ -33,7 +35,7 @@ export interface BackupSource {
    * The entries from `fromIndex` to the end of their segment, and at most to `lastIndex`. Both are
    * committed indexes, or this throws `INVALID_ARGUMENT`. In a very large segment, it ends earlier.
    */
-  pack(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack>;
+  pack(fromIndex: number, lastIndex: number, options?: CallOptions & PackOptions): Promise<Pack>;
 }
 
 /** What a server needs of its own log, to archive it and to answer backups. */
@@ -117,14 +119,22 @@ class LogSource implements PackSource {
     });
   }
 
-  /** Reads the entries once for the row, and again for each upload, so that they need no memory. */
-  async pack(fromIndex: number, lastIndex: number, signal?: AbortSignal): Promise<Pack> {
-    const { start, frames } = await this.#begin(fromIndex, lastIndex, signal);
-    const builder = await PackBuilder.after(start);
+  /** Reads the entries once for the row and the digests, and again for each upload, so that they need no memory. */
+  async pack(
+    fromIndex: number,
+    lastIndex: number,
+    options: CallOptions & PackOptions = {},
+  ): Promise<Pack> {
+    const { signal } = options;
+    const { start, reads } = await this.#begin(fromIndex, lastIndex, signal);
+    const builder = await PackBuilder.after(start, options);
     let checksum = 0;
-    for await (const step of frames) {
-      builder.add(step);
-      checksum = crc32(step.bytes, checksum);
+    for await (const steps of reads) {
+      for (const [at, step] of steps.entries()) {
+        if (at > 0) await nextTurn();
+        builder.add(step);
+        checksum = crc32(step.bytes, checksum);
+      }
     }
     const { after, logBytes } = builder.entries;
     const again = () => this.#readAgain(fromIndex, after.index - 1, { logBytes, checksum });
@@ -136,12 +146,12 @@ class LogSource implements PackSource {
     lastIndex: number,
     signal?: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
-    const { start, frames } = await this.#begin(fromIndex, lastIndex, signal);
+    const { start, reads } = await this.#begin(fromIndex, lastIndex, signal);
     const entries = new EntryFacts(await this.#entries.cursorAt(fromIndex));
     yield* streamStart(start);
-    for await (const step of frames) {
-      entries.add(step);
-      yield* streamFrames(step);
+    for await (const steps of reads) {
+      for (const step of steps) entries.add(step);
+      yield* streamFrames(steps);
     }
     yield streamEnd(entries.after.index, await this.#needsOf(entries, signal));
   }
@@ -152,9 +162,11 @@ class LogSource implements PackSource {
     const before = await this.#entries.cursorAt(fromIndex);
     const entries = new EntryFacts(before);
     const chunks: Uint8Array[] = [];
-    for await (const step of this.#frames(fromIndex, lastIndex, tailBytesMax, signal)) {
-      entries.add(step);
-      chunks.push(step.bytes);
+    for await (const steps of this.#reads(fromIndex, lastIndex, tailBytesMax, signal)) {
+      for (const step of steps) {
+        entries.add(step);
+        chunks.push(step.bytes);
+      }
     }
     const needs = await this.#needsOf(entries, signal);
     const { featureLevel } = this.#log.control;
@@ -166,7 +178,7 @@ class LogSource implements PackSource {
     const { packBytesMax = limits.packBytesMax } = this.#options;
     const toIndex = Math.min(lastIndex, this.segmentEnds(fromIndex)[0] ?? lastIndex);
     const start = await this.#entries.stateAt(fromIndex, this.newState(), signal);
-    return { start, frames: this.#frames(fromIndex, toIndex, packBytesMax, signal) };
+    return { start, reads: this.#reads(fromIndex, toIndex, packBytesMax, signal) };
   }
 
   #checkRange(fromIndex: number, lastIndex: number): void {
@@ -187,18 +199,22 @@ class LogSource implements PackSource {
     return hasEmptied ? (await this.barrier(signal)).commitIndex : 0;
   }
 
-  async *#frames(
+  async *#reads(
     fromIndex: number,
     toIndex: number,
     bytesMax: number,
     signal?: AbortSignal,
-  ): AsyncGenerator<Frames> {
+  ): AsyncGenerator<readonly Frames[]> {
+    let readBytes = limits.copyStepBytes;
     for (let next = fromIndex, bytes = 0; next <= toIndex && bytes < bytesMax;) {
       throwIfAborted(signal);
-      const frames = encodeFrames(await this.#entries.read(next, toIndex));
-      next += frames.entries.length;
-      bytes += frames.bytes.length;
-      yield frames;
+      const entries = await this.#entries.read(next, toIndex, readBytes);
+      const wantedBytes = limits.readEntriesMin * (entries.at(-1)?.payload.length ?? 0);
+      readBytes = Math.max(limits.copyStepBytes, Math.min(wantedBytes, limits.readBytesMax));
+      next += entries.length;
+      const steps = framesInSteps(entries);
+      for (const step of steps) bytes += step.bytes.length;
+      yield steps;
     }
   }
 
@@ -209,14 +225,18 @@ class LogSource implements PackSource {
   ): AsyncGenerator<Uint8Array> {
     let logBytes = 0;
     let checksum = 0;
-    for await (const { bytes } of this.#frames(fromIndex, toIndex, Number.POSITIVE_INFINITY)) {
-      logBytes += bytes.length;
-      if (logBytes > first.logBytes) break;
-      checksum = crc32(bytes, checksum);
-      yield bytes;
+    const changed = (): ProglogError => {
+      const message = `records in the entries ${fromIndex} to ${toIndex} were removed or erased during their upload`;
+      return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
+    };
+    for await (const steps of this.#reads(fromIndex, toIndex, Number.POSITIVE_INFINITY)) {
+      for (const { bytes } of steps) {
+        logBytes += bytes.length;
+        if (logBytes > first.logBytes) throw changed();
+        checksum = crc32(bytes, checksum);
+        yield bytes;
+      }
     }
-    if (logBytes === first.logBytes && checksum === first.checksum) return;
-    const message = `records in the entries ${fromIndex} to ${toIndex} were removed or erased during their upload`;
-    throw new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
+    if (logBytes !== first.logBytes || checksum !== first.checksum) throw changed();
   }
 }

@@ -3,7 +3,7 @@
  * the digest, so the server reads its log only once. Little-endian:
  *
  *     length u32 · the state before the entries, as a `.side`
- *     for each step: length u32 · whole frames
+ *     for each read: length u32 · whole frames
  *     0 u32 · index after the last entry u64 · needs u64 · CRC-32 of these two u32
  */
 import { crc32 } from "node:zlib";
@@ -13,17 +13,17 @@ import type { Frames, PrefixMarker } from "../../log/index.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import * as limits from "./limits.ts";
 import { inSteps, PackBuilder } from "./pack.ts";
-import type { Pack } from "./pack.ts";
+import type { Pack, PackOptions } from "./pack.ts";
 
 const LENGTH_BYTES = 4;
 const END_BYTES = 20;
 
 export function streamStart(start: PrefixMarker): Iterable<Uint8Array> {
-  return withLength(logWire.encodeMarker(start));
+  return withLength([logWire.encodeMarker(start)]);
 }
 
-export function streamFrames({ bytes }: Frames): Iterable<Uint8Array> {
-  return withLength(bytes);
+export function streamFrames(steps: readonly Frames[]): Iterable<Uint8Array> {
+  return withLength(steps.map(({ bytes }) => bytes));
 }
 
 export function streamEnd(nextIndex: number, needs: number): Uint8Array {
@@ -35,10 +35,11 @@ export function streamEnd(nextIndex: number, needs: number): Uint8Array {
   return bytes;
 }
 
-function withLength(bytes: Uint8Array): Uint8Array[] {
+function withLength(pieces: readonly Uint8Array[]): Uint8Array[] {
   const length = new Uint8Array(LENGTH_BYTES);
-  putU32(length, 0, bytes.length);
-  return [length, ...inSteps(bytes)];
+  const lengthBytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
+  putU32(length, 0, lengthBytes);
+  return [length, ...pieces.flatMap((piece) => [...inSteps(piece)])];
 }
 
 /**
@@ -48,6 +49,7 @@ function withLength(bytes: Uint8Array): Uint8Array[] {
 export async function receivePack(
   chunks: AsyncIterable<Uint8Array>,
   fromIndex: number,
+  options: PackOptions = {},
 ): Promise<Pack> {
   const reader = new ChunkReader(chunks, () => invalid("it ends too early"));
   try {
@@ -55,7 +57,7 @@ export async function receivePack(
     const start = logWire.decodeMarker(await reader.bytes(sideBytes));
     if (start.firstIndex !== fromIndex)
       throw invalid(`it begins at index ${start.firstIndex}, not ${fromIndex}`);
-    const builder = await PackBuilder.after(start);
+    const builder = await PackBuilder.after(start, options);
     const kept = await receiveFrames(reader, start, builder);
     const end = await reader.bytes(END_BYTES);
     const isWhole =
@@ -76,8 +78,8 @@ async function receiveFrames(
 ): Promise<Uint8Array[]> {
   const decoder = new FrameReader(cursorOfMarker(start), invalid);
   const kept: Uint8Array[] = [];
-  // The step that reaches the limit of a pack is its last one.
-  const bytesMax = limits.packBytesMax + 2 * (limits.copyStepBytes + limits.entryPayloadBytesMax);
+  // The read that reaches the limit of a pack is its last one.
+  const bytesMax = limits.packBytesMax + 2 * (limits.readBytesMax + limits.entryPayloadBytesMax);
   for (;;) {
     const length = await nextLength(reader, bytesMax - builder.entries.logBytes);
     if (length === 0) return kept;

@@ -1,5 +1,7 @@
 import { createHash } from "node:crypto";
+import { setImmediate as nextTurn } from "node:timers/promises";
 import { ProglogError } from "../../base/index.ts";
+import { hashStepBytes } from "./limits.ts";
 import type { ObjectBody } from "./object-store.ts";
 import { throwIfAborted } from "./retry.ts";
 
@@ -11,9 +13,13 @@ export function bodyOf(bytes: Uint8Array): ObjectBody {
 export async function md5Of(body: ObjectBody, signal: AbortSignal | undefined): Promise<Buffer> {
   if (body.md5 !== undefined) return Buffer.from(body.md5);
   const md5 = createHash("md5");
+  let stepBytes = 0;
   for await (const chunk of body.chunks()) {
+    // Chunks from memory would otherwise stop appends until the last one.
+    if (stepBytes >= hashStepBytes) stepBytes = await nextTurn(0);
     throwIfAborted(signal);
     md5.update(chunk);
+    stepBytes += chunk.length;
   }
   return md5.digest();
 }
@@ -22,22 +28,19 @@ export function bodyChanged(key: string): ProglogError {
   return new ProglogError("UNAVAILABLE", `the bytes of ${key} changed while they were stored`);
 }
 
-/** The chunks of a body. Throws after the last one if they do not have its size and digest. */
+/** The chunks of a body. Throws after the last one if they do not have its size. */
 export async function* checkedChunks(
   key: string,
   body: ObjectBody,
   signal: AbortSignal | undefined,
 ): AsyncGenerator<Uint8Array> {
-  const md5 = createHash("md5");
   let sizeBytes = 0;
   throwIfAborted(signal);
   for await (const chunk of body.chunks()) {
     sizeBytes += chunk.length;
     if (sizeBytes > body.sizeBytes) throw bodyChanged(key);
-    if (body.md5 !== undefined) md5.update(chunk);
     yield chunk;
     throwIfAborted(signal);
   }
-  const hasOtherDigest = body.md5 !== undefined && !md5.digest().equals(body.md5);
-  if (sizeBytes !== body.sizeBytes || hasOtherDigest) throw bodyChanged(key);
+  if (sizeBytes !== body.sizeBytes) throw bodyChanged(key);
 }

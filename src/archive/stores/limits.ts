@@ -7,6 +7,8 @@ export const backoffMsMax = 30_000;
 
 /** One read of a file. */
 export const fileChunkBytes: number = MiB;
+/** The bytes that are hashed in one turn of the event loop. */
+export const hashStepBytes: number = MiB;
 /** A partial file that has not changed for this long belongs to a process that has ended. */
 export const partialFileAgeMsMax: number = 60 * 60 * 1000;
 /** Reads of an object that is replaced each time between finding and opening its file. */

@@ -8,6 +8,8 @@
 export interface ObjectStore {
   /** For messages; it has no credentials. */
   readonly location: string;
+  /** Whether `put` sends the MD5 of a body before its bytes, and reads a body without `md5` twice. */
+  readonly needsMd5?: boolean;
   /** Undefined if there is no such object. A range that ends after the object is cut. */
   get(key: string, options?: GetOptions): Promise<StoredObject | undefined>;
   /** Resolves when the object is durable. It exists whole, or not at all. */
@@ -48,12 +50,12 @@ export interface StoredObject {
 
 export interface ObjectBody {
   readonly sizeBytes: number;
-  /**
-   * The store keeps no object whose bytes have another digest. Without it, `chunks` must throw if
-   * the bytes have changed, and S3 reads them once more to compute it.
-   */
+  /** For a store with `needsMd5`, which keeps no object whose bytes have another digest. */
   readonly md5?: Uint8Array | undefined;
-  /** Each call yields the bytes from the beginning, so that an upload can be repeated. */
+  /**
+   * Each call yields the bytes from the beginning, so that an upload can be repeated. If they have
+   * changed, it throws, at the latest after the last chunk; no object is stored then.
+   */
   chunks(): AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 }
 

@@ -30,6 +30,7 @@ export function storeDown(): ProglogError {
 /** A store in memory, with the conditions, digests and paged listings of S3. */
 export class MemoryStore implements ObjectStore {
   readonly location: string = "memory://archive";
+  readonly needsMd5: boolean = true;
   /** Tests may read, change and delete objects here. */
   readonly objects: Map<string, Uint8Array>;
   intercept: Interceptor | undefined;

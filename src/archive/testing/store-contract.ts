@@ -100,8 +100,8 @@ export function testWriting(emptyStore: (t: TestContext) => ObjectStore): void {
   void test("a body that changes, fails or is cancelled leaves no object", async (t) => {
     const store = emptyStore(t);
     const body = { ...bodyOf(LONG), md5: await md5Of(bodyOf(LONG), undefined) };
-    const other = Buffer.from(LONG).fill(0xff, 9, 10);
-    for (const chunks of [[other], [LONG.subarray(1)], [LONG, LONG.subarray(0, 1)]]) {
+    const damaged = store.needsMd5 === true ? [[Buffer.from(LONG).fill(0xff, 9, 10)]] : [];
+    for (const chunks of [...damaged, [LONG.subarray(1)], [LONG, LONG.subarray(0, 1)]]) {
       await assert.rejects(store.put("packs/a", { ...body, chunks: () => chunks }), {
         code: "UNAVAILABLE",
       });

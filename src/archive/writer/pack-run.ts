@@ -112,9 +112,10 @@ export class PackRun {
   /** Undefined if retention has deleted its entries. */
   async #packFrom(fromIndex: number, lastIndex: number): Promise<Pack | undefined> {
     const { catalog, source, listAfterMs } = this.#options;
-    const { retry, signal } = catalog.ports;
+    const { store, retry, signal } = catalog.ports;
+    const options = { signal, needsMd5: store.needsMd5 };
     try {
-      return await retry(() => source.pack(fromIndex, lastIndex, signal));
+      return await retry(() => source.pack(fromIndex, lastIndex, options));
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       if (error.code === "OFFSET_OUT_OF_RANGE") return undefined;

@@ -115,8 +115,8 @@ async function reachSource(client: ClusterClient, first: AbortSignal): Promise<B
   return {
     barrier: (signal) => reader.barrier(signal).catch(passing),
     cursorAt: (index, signal) => reader.cursorAt(index, signal).catch(passing),
-    pack: (from, last, signal) =>
-      receivePack(reader.stream(from, last, signal), from).catch(passing),
+    pack: (from, last, options) =>
+      receivePack(reader.stream(from, last, options?.signal), from, options).catch(passing),
   };
 }
 

@@ -76,8 +76,8 @@ export class CommittedEntries {
   }
 
   /** Some entries from `fromIndex` on, at least one, without the content of erased records. */
-  async read(fromIndex: number, toIndex: number): Promise<Entry[]> {
-    const entries = await this.#read(fromIndex, toIndex);
+  async read(fromIndex: number, toIndex: number, maxBytes?: number): Promise<Entry[]> {
+    const entries = await this.#read(fromIndex, toIndex, maxBytes);
     const { erasures } = this.#deps.committed.table;
     if (erasures.count === 0) return entries;
     for (const [at, entry] of entries.entries()) {

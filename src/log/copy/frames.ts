@@ -1,15 +1,17 @@
 /** Entries as consecutive frames without fences, for copies of a log outside its directory. */
-import { concatBytes, ENTRY_TYPE } from "../../base/index.ts";
+import { concatBytes, ENTRY_TYPE, equalBytes } from "../../base/index.ts";
 import type { Entry, ProglogError } from "../../base/index.ts";
 import { isForRun, packRun, runBytes, unpackRun } from "../format/emptied-entries.ts";
 import {
   BAD_FRAME,
   claimedFrameBytes,
+  ENTRY_HEADER_BYTES,
   frameBytes,
   frameIsIntact,
   readFrame,
   supportedEntry,
   writeEntry,
+  writeEntryHeader,
 } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import { cursorAfter } from "../segment/scan.ts";
@@ -39,6 +41,32 @@ export function encodeFrames(entries: readonly Entry[]): Frames {
   let end = 0;
   for (const frame of frames) end = writeEntry(bytes, end, frame);
   return { bytes, entries, positions };
+}
+
+/** The bytes of `encodeFrames`, in which a large entry that was read from a frame is not copied. */
+export function framesInSteps(entries: readonly Entry[]): Frames[] {
+  const steps: Frames[] = [];
+  let from = 0;
+  for (const [at, entry] of entries.entries()) {
+    const bytes = frameAround(entry);
+    if (bytes === undefined) continue;
+    if (from < at) steps.push(encodeFrames(entries.slice(from, at)));
+    steps.push({ bytes, entries: [entry], positions: [0] });
+    from = at + 1;
+  }
+  if (from < entries.length) steps.push(encodeFrames(entries.slice(from)));
+  return steps;
+}
+
+/** The frame of a large entry, if its header is in the memory before its payload. */
+function frameAround(entry: Entry): Uint8Array | undefined {
+  const { buffer, byteOffset, length } = entry.payload;
+  if (length < limits.reusedFrameBytesMin || byteOffset < ENTRY_HEADER_BYTES || isEmptied(entry))
+    return undefined;
+  const header = new Uint8Array(ENTRY_HEADER_BYTES);
+  writeEntryHeader(header, 0, entry);
+  const frame = new Uint8Array(buffer, byteOffset - ENTRY_HEADER_BYTES, frameBytes(length));
+  return equalBytes(frame.subarray(0, ENTRY_HEADER_BYTES), header) ? frame : undefined;
 }
 
 /** The end of the run that begins at `from`; `from` if that entry is stored on its own. */

@@ -19,6 +19,7 @@ import { escapeXml, textOf, type XmlElement } from "./xml.ts";
 /** Objects below a prefix of a bucket. The version of an object is its ETag. */
 export class S3Store implements ObjectStore {
   readonly location: string;
+  readonly needsMd5: boolean = true;
   readonly #address: S3Address;
   readonly #client: S3Client;
   readonly #warn: (message: string) => void;
