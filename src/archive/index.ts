@@ -14,7 +14,7 @@ export type { Pack } from "./packs/pack.ts";
 export { type BackupSource, logSource, type PackSource, type SourceState } from "./packs/source.ts";
 export { receivePack } from "./packs/stream.ts";
 export { takeOver, takeOverForStart } from "./catalog/claim.ts";
-export type { Head } from "./catalog/head.ts";
+export { type Head, isIncomplete } from "./catalog/head.ts";
 export { rebuildHead } from "./catalog/rebuild.ts";
 export { type ArchiveView, readArchive } from "./catalog/view.ts";
 export { ArchiveWriter, type ArchiveWriterOptions } from "./writer/archive-writer.ts";

@@ -2,6 +2,7 @@
 import {
   abortOpenTransactions,
   configurationAtEnd,
+  isIncomplete,
   planRestore,
   restoreLog,
   takeOver,
@@ -104,7 +105,9 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
       check: async (view) => {
         const { voters = [] } = (await configurationAtEnd({ ...access, view })) ?? {};
         if (voters.length > 1) throw severalVoters(store, voters.length);
-        warnIfUnfinished(await planRestore({ ...access, view, target: END }), observer);
+        // The take-over rejects an unfinished first upload, with advice for a server.
+        if (!isIncomplete(view.head, view.nextIndex))
+          warnIfUnfinished(await planRestore({ ...access, view, target: END }), observer);
       },
     });
     if (view === undefined) return;

@@ -178,7 +178,11 @@ describe("a claim", () => {
   });
 
   test("for a start allows a new log only without entries, and never after an error", async () => {
-    const { store, source } = await begun();
+    const program = orders(10);
+    const writer = await begun(program);
+    const { store, source } = writer;
+    await writer.tail(9, 12);
+    await Writer.claiming(store, (await serverOf(orders(2, program))).source());
     const start = (place: MemoryStore, check?: () => void) =>
       takeOverForStart({ store: place, owner: "two", giveUpAfterMs: 0, check });
     const empty = new MemoryStore(new Map([["probe-1", Uint8Array.of(1)]]));
@@ -189,7 +193,7 @@ describe("a claim", () => {
     await assert.rejects(start(store, () => assert.fail("several voters")));
     assert.equal((await viewOf(store)).head.owner, "one");
     const view = await start(store);
-    assert.deepEqual([view?.head.owner, view?.nextIndex, view?.head.goalIndex], ["two", 9, 12]);
+    assert.deepEqual([view?.head.owner, view?.nextIndex, view?.head.goalIndex], ["two", 13, 14]);
     store.objects.delete("head");
     await assert.rejects(start(store), { code: "DATA_LOSS" });
     store.intercept = () => Promise.reject(storeDown());

@@ -29,7 +29,7 @@ export interface CatalogState {
 }
 
 export type CatalogChange = Partial<
-  Pick<Head, "epoch" | "kind" | "owner" | "goalIndex" | "tails" | "erasures"> &
+  Pick<Head, "epoch" | "kind" | "owner" | "goalIndex" | "isFirstUpload" | "tails" | "erasures"> &
     Pick<CatalogState, "packs">
 >;
 
@@ -37,7 +37,14 @@ export type CatalogChange = Partial<
 export function emptyState(kind: ArchiveKind, owner: string, random: Random): CatalogState {
   const numbers = { token: 0, epoch: 0, packsEnd: 0, featureLevel: 0, goalIndex: 0 };
   const lists = { pages: [], rows: [], tails: [], erasures: [] };
-  const head = { archiveId: randomId(random), kind, owner, ...numbers, ...lists };
+  const head = {
+    archiveId: randomId(random),
+    kind,
+    owner,
+    isFirstUpload: false,
+    ...numbers,
+    ...lists,
+  };
   return { head, pages: [], packs: [] };
 }
 

@@ -16,7 +16,7 @@ import { Catalog, deposed, emptyState, isDeposed } from "./catalog.ts";
 import type { CatalogPorts } from "./catalog.ts";
 import { commandPorts } from "./command.ts";
 import type { CommandOptions } from "./command.ts";
-import { NO_OWNER } from "./head.ts";
+import { isIncomplete, NO_OWNER } from "./head.ts";
 import type { ArchiveKind, Head } from "./head.ts";
 import * as limits from "./limits.ts";
 import type { TailChain } from "./tail.ts";
@@ -79,13 +79,18 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   const first = await retry(() => inspect((head) => checkOwner(store, head, request)));
   if (first.listing === undefined && request.isTakeOver === true) throw noArchive(store);
   const state = first.listing ?? emptyState(kind, owner, random);
+  const nextIndex = first.listing?.chain.nextIndex ?? 0;
+  const isPart = nextIndex > 0 && isIncomplete(state.head, nextIndex);
+  if (isPart && request.log === undefined)
+    throw firstUploadUnfinished(store, state.head, nextIndex);
+  const isFirstUpload = kind === "continuous" && (nextIndex === 0 || isPart);
   const catalog = new Catalog(ports, state, first.listing?.version);
   const epoch = state.head.epoch + 1;
   const own = kind === "continuous" ? [{ epoch, end: Infinity }] : [];
   // A restore must still see that the former owner had entries which the archive lacks.
   const goalIndex = request.log === undefined ? state.head.goalIndex : first.commitIndex;
   await catalog.update(({ head }) => {
-    return { epoch, kind, owner, goalIndex, tails: [...head.tails, ...own] };
+    return { epoch, kind, owner, goalIndex, isFirstUpload, tails: [...head.tails, ...own] };
   });
   let last = first;
   if (state.head.tails.some(({ end }) => end === Infinity)) {
@@ -109,6 +114,18 @@ interface Inspected {
   readonly end?: Cursor | undefined;
   /** Of the log, after the archive was read. */
   readonly commitIndex: number;
+}
+
+function firstUploadUnfinished(
+  { location }: ObjectStore,
+  head: Head,
+  nextIndex: number,
+): ProglogError {
+  return new ProglogError(
+    "CONFIGURATION",
+    `the first upload to ${location} ends at index ${nextIndex - 1} of ${head.goalIndex}, so it is not a whole copy. ` +
+      `Let its server finish it. If that is lost, use "proglog restore --to-index", and another location for the archive`,
+  );
 }
 
 function checkOwner({ location }: ObjectStore, head: Head, request: ClaimRequest): void {

@@ -46,6 +46,8 @@ export interface HeadSummary {
 export interface Head extends HeadSummary {
   /** The log's commit index at the last claim. If the archive ends before it, a run is unfinished. */
   readonly goalIndex: number;
+  /** Whether the archive had reached no goal before the last claim. */
+  readonly isFirstUpload: boolean;
   /** The rows of all packs: first those in the pages, then these. */
   readonly pages: readonly PageLink[];
   readonly rows: readonly Row[];
@@ -75,6 +77,19 @@ export interface StoredHead {
   readonly version: string;
 }
 
+/** Whether an archive whose entries end before `nextIndex` lacks some that were committed at its last claim. */
+export function isUnfinished({ goalIndex }: Head, nextIndex: number): boolean {
+  return Math.max(0, nextIndex - 1) < goalIndex;
+}
+
+/**
+ * Whether its end is not a whole copy: that of an interrupted backup, or of a first upload, which can be
+ * of any age. A continuous archive that has caught up once may lag, like after every append.
+ */
+export function isIncomplete(head: Head, nextIndex: number): boolean {
+  return isUnfinished(head, nextIndex) && (head.kind === "backup" || head.isFirstUpload);
+}
+
 const MAGIC = 0x48414c50; // "PLAH"
 const VERSION = 1;
 const KINDS = ["backup", "continuous"] as const;
@@ -90,6 +105,7 @@ const AT = {
   featureLevel: 48,
   kind: 52,
   ownerLength: 53,
+  isFirstUpload: 54,
   owner: 56,
 } as const;
 
@@ -109,6 +125,7 @@ export function encodeHead(head: Head): Uint8Array {
   putU32(bytes, AT.featureLevel, head.featureLevel);
   bytes[AT.kind] = KINDS.indexOf(head.kind);
   bytes[AT.ownerLength] = owner.length;
+  bytes[AT.isFirstUpload] = Number(head.isFirstUpload);
   bytes.set(owner, AT.owner);
   putU32(bytes, AT.summaryChecksum, crc32(bytes.subarray(AT.version)));
   if (SUMMARY_BYTES + rest.length <= limits.headBytesMax) return concatBytes([bytes, rest]);
@@ -212,7 +229,8 @@ export function decodeHead(bytes: Uint8Array, location: string): Head {
     index: fields.u64(),
   }));
   fields.end();
-  return { ...summary, goalIndex, pages, rows, tails, erasures };
+  const isFirstUpload = bytes[AT.isFirstUpload] === 1;
+  return { ...summary, goalIndex, isFirstUpload, pages, rows, tails, erasures };
 }
 
 /** The bytes of an object; undefined if it has more than `bytesMax`. */

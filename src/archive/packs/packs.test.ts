@@ -1,12 +1,13 @@
 import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
 import { Readable } from "node:stream";
 import { describe, test } from "node:test";
 import { crc32 } from "node:zlib";
 import { Program, Server, valueAt, valuesIn } from "../../../test/archive/log-program.ts";
 import { DIRECTORY } from "../../../test/log/workload.ts";
-import { concatBytes, putU32, seededRandom } from "../../base/index.ts";
+import { concatBytes, equalBytes, putU32, seededRandom } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
-import { DEFAULT_PARTITION } from "../../log/index.ts";
+import { DEFAULT_PARTITION, encodeFrames } from "../../log/index.ts";
 import { segmentPath } from "../../log/segment/segment-files.ts";
 import { MemoryStore } from "../testing/memory-store.ts";
 import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "./cleanup.ts";
@@ -71,6 +72,21 @@ describe("a pack", () => {
     const stream = await bytesOf(one.stream(from, from + 9));
     const bytewise = Readable.from([...stream].map((byte) => Uint8Array.of(byte)));
     assert.deepEqual(await objectOf(await receivePack(bytewise, from)), expected);
+  });
+
+  test("has the same bytes and digest from large entries, whose stored frames are used", async () => {
+    const program = filled(2);
+    for (const count of [300, 1, 1, 3_000, 300, 1]) program.append(ORDERS, count);
+    const source = (await serverWith(program, 4_000_000)).source();
+    const store = new MemoryStore();
+    const pack = await source.pack(1, program.lastIndex, store);
+    const received = await receivePack(source.stream(1, program.lastIndex), 1, store);
+    const { row, body } = received.named({ epoch: 1, serial: 1 });
+    const bytes = await objectOf(pack);
+    assert.deepEqual(body.md5, createHash("md5").update(bytes).digest());
+    assert.deepEqual(await put(store, pack, 1), row);
+    const { from, to } = rangeOf(row, "log");
+    assert.ok(equalBytes(bytes.subarray(from, to), encodeFrames(program.entries).bytes));
   });
 
   test("ends with its segment, or at its size limit; a range must be committed", async () => {

@@ -1,6 +1,7 @@
 /** Chooses the index to restore, and tells which ones can be. */
 import { ProglogError } from "../../base/index.ts";
 import type { Configuration } from "../../base/index.ts";
+import { isIncomplete, isUnfinished } from "../catalog/head.ts";
 import type { ArchiveView } from "../catalog/view.ts";
 import { stateAfter } from "../packs/cleanup.ts";
 import { objectBytes } from "../packs/row.ts";
@@ -66,8 +67,8 @@ async function planIn(
     const message = `the archive ${location} cannot be restored to ${textOf(target)}: ${why}. ${nearest}`;
     return new ProglogError("INVALID_ARGUMENT", message);
   };
-  if (target.kind === "end" && view.head.kind === "backup" && isUnfinished(view)) {
-    const why = `its last run ended before index ${view.head.goalIndex}; run the backup again, or name a target`;
+  if (target.kind === "end" && isIncomplete(view.head, view.nextIndex)) {
+    const why = `${whyIncomplete(view.head)}, or name a target`;
     throw await rejected(why, end + 1);
   }
   const link = isCertain && Number.isInteger(index) ? chain.with(index) : undefined;
@@ -84,15 +85,18 @@ async function planIn(
     view,
     index,
     appendedAt: await chain.timeOf(index),
-    isUnfinished: isUnfinished(view),
+    isUnfinished: isUnfinished(view.head, view.nextIndex),
     logStart,
     firstIndex: (chain.links[first] as Link).firstIndex,
     totalBytes: sizeOf(chain.links.slice(first, chain.links.indexOf(link) + 1)),
   };
 }
 
-function isUnfinished({ head, nextIndex }: ArchiveView): boolean {
-  return Math.max(0, nextIndex - 1) < head.goalIndex;
+/** The reason for `isIncomplete`, and what to do. */
+export function whyIncomplete({ kind, goalIndex }: ArchiveView["head"]): string {
+  return kind === "backup"
+    ? `its last run ended before index ${goalIndex}; run the backup again`
+    : `its first upload has not reached index ${goalIndex}; let its cluster finish it`;
 }
 
 function whyOutside({ links }: Chain, index: number, end: number): string {
@@ -163,7 +167,7 @@ export function describe(reading: Reading): Promise<ArchiveDescription> {
       sizeBytes: [...view.packs, ...view.tail].reduce((sum, row) => sum + objectBytes(row), 0),
       pendingErasures: view.erasures.length,
       end: last && (await pointAt(last.lastIndex)),
-      isUnfinished: isUnfinished(view),
+      isUnfinished: isUnfinished(view.head, view.nextIndex),
       restorable,
     };
   });

@@ -10,6 +10,7 @@ import type { Clock } from "../../base/index.ts";
 import { DEFAULT_PARTITION } from "../../log/index.ts";
 import { Replica } from "../../replica/index.ts";
 import { fixtureOptions } from "../../replica/testing/harness.ts";
+import { claim, takeOverForStart } from "../catalog/claim.ts";
 import { readArchive } from "../catalog/view.ts";
 import { keyOf, rangeOf, SECTIONS } from "../packs/row.ts";
 import { MemoryStore, storeDown } from "../testing/memory-store.ts";
@@ -156,7 +157,36 @@ describe("the target of a restore", () => {
     store.intercept = undefined;
     assert.match(await rejection(store, END), /ended before index 152.*\(index 102\)$/);
     assert.equal((await describeArchive({ store })).isUnfinished, true);
+    await assert.rejects(verifyArchive({ store }), /intact, but it is not complete.*index 152/);
     await assertRestores(store, program, 102);
+  });
+
+  test("must be named until a continuous archive has caught up once", async () => {
+    const program = appendTo(new Program(), 100);
+    const server = await (await Server.open({ segmentBytesMax: 4_000 })).follow(program);
+    const [store, source] = [new MemoryStore(), server.source()];
+    const ports = { store, random: seededRandom(1), retry: <T>(step: () => Promise<T>) => step() };
+    const leadUpTo = async (lastIndex: number): Promise<void> => {
+      const request = { kind: "continuous", owner: "one", log: source, allowsGap: true } as const;
+      const { catalog } = await claim(ports, request);
+      while (catalog.head.packsEnd <= lastIndex) {
+        const row = await catalog.upload(await source.pack(catalog.head.packsEnd || 1, lastIndex));
+        await catalog.update(({ packs }) => ({ packs: [...packs, row] }));
+      }
+    };
+    for (const lastIndex of [50, 101]) {
+      await leadUpTo(lastIndex);
+      assert.match(await rejection(store, END), /first upload has not reached index 102/);
+      await assert.rejects(verifyArchive({ store }), /not complete/);
+      await assert.rejects(takeOverForStart({ store, owner: "two" }), { code: "CONFIGURATION" });
+      await assertRestores(store, program, lastIndex);
+    }
+    await leadUpTo(102);
+    await server.follow(appendTo(program, 10));
+    await leadUpTo(105);
+    const { index, isUnfinished } = await planRestore({ store, target: END });
+    assert.deepEqual([index, isUnfinished], [105, true]);
+    await verifyArchive({ store });
   });
 });
 

@@ -1,9 +1,10 @@
-import { assert } from "../../base/index.ts";
+import { assert, ProglogError } from "../../base/index.ts";
 import { ReplayedState } from "../../log/index.ts";
 import type { Frames, PrefixMarker } from "../../log/index.ts";
+import { isIncomplete } from "../catalog/head.ts";
 import { objectBytes } from "../packs/row.ts";
 import { readObject } from "../packs/stored.ts";
-import { describe } from "./plan.ts";
+import { describe, whyIncomplete } from "./plan.ts";
 import type { ArchiveDescription } from "./plan.ts";
 import { Reading, sizeOf } from "./reading.ts";
 import type { Progress, ReadOptions } from "./reading.ts";
@@ -15,7 +16,8 @@ export interface VerifyOptions extends ReadOptions {
 
 /**
  * Reads every byte that a restore can use, up to the present end, and replays the entries. Throws
- * `DATA_LOSS` at the first object that is damaged or missing.
+ * `DATA_LOSS` at the first object that is damaged or missing, and at the end `UNAVAILABLE` if the last
+ * backup or the first upload has not ended.
  */
 export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDescription> {
   const { store, onProgress } = options;
@@ -48,5 +50,8 @@ export async function verifyArchive(options: VerifyOptions): Promise<ArchiveDesc
   };
   while (next <= end) await reading.run(nextObject);
   onProgress?.({ doneBytes: totalBytes, totalBytes, index: end });
-  return describe(reading);
+  const { head, nextIndex } = reading.view;
+  if (!isIncomplete(head, nextIndex)) return describe(reading);
+  const message = `the objects in ${store.location} are intact, but it is not complete: ${whyIncomplete(head)}`;
+  throw new ProglogError("UNAVAILABLE", message);
 }

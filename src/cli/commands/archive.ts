@@ -39,7 +39,7 @@ export function define(command: Command, run: Run): void {
   add("status", "show the size of an archive, and the times that can be restored", status);
   add(
     "verify",
-    "read and check every object; the exit code is 1 if one is damaged or missing",
+    "read and check every object; the exit code is 1 if one is damaged or missing, or the copy is not complete",
     verify,
   ).option("--rebuild", "if the object head is lost, first write it again from the other objects");
   add(
