@@ -28,7 +28,7 @@ export interface Seaweed extends AsyncDisposable {
   stop(): Promise<void>;
 }
 
-/** Resolves when an object can be stored. Each volume holds 256 MiB. */
+/** Resolves when objects are stored without a wait, after about 17 s. Each volume holds 256 MiB. */
 export async function launchSeaweed({
   volumesMax = 32,
   freePort = automaticPort,
@@ -98,22 +98,22 @@ async function automaticPort(): Promise<number> {
 }
 
 /**
- * Creates the bucket. The S3 port answers before a volume can take an object, and the first
- * conditional write waits some seconds more, for the server's locks.
+ * Creates the bucket, and writes twice. For 15 s after its start, the master assigns no space if it
+ * has a volume (`Topology.IsWarmingUp`). The first write creates one, so only the second one waits.
  */
 async function isWritable(bucketUrl: string): Promise<boolean> {
   const client = new AwsClient({ ...KEYS, service: "s3", region: "us-east-1", retries: 0 });
   const succeeds = async (method: string, path: string, body?: string): Promise<boolean> => {
     const signal = AbortSignal.timeout(READY_MS_MAX);
-    const headers = body === undefined ? {} : { "if-none-match": "*" };
-    const request = { method, headers, body: body ?? null, signal };
-    const answer = await client.fetch(bucketUrl + path, request);
+    const answer = await client.fetch(bucketUrl + path, { method, body: body ?? null, signal });
     await answer.arrayBuffer();
     return answer.ok;
   };
   try {
     await succeeds("PUT", "");
-    return (await succeeds("PUT", "/ready", "ready")) && (await succeeds("DELETE", "/ready"));
+    for (const body of ["first", "second"])
+      if (!(await succeeds("PUT", "/ready", body))) return false;
+    return await succeeds("DELETE", "/ready");
   } catch {
     return false;
   }
