@@ -1,7 +1,10 @@
 /** The messages of `cluster.v1.Backups`. */
 import { ProglogError } from "../base/index.ts";
 import { decode, encode, safe } from "./messages.ts";
+import { lengthDelimitedSize, ProtoWriter } from "./protobuf.ts";
 import * as wire from "./schemas.ts";
+
+const CHUNK_FIELD = 3;
 
 export type BackupRequest =
   | { readonly kind: "barrier" }
@@ -77,8 +80,12 @@ export function encodeBackupResponse(response: BackupResponse): Buffer {
       const value = { ...position, appendedAtMs: BigInt(appendedAt) };
       return encode(schema, { response: { case: "cursor", value } });
     }
-    case "chunk":
-      return encode(schema, { response: { case: "chunk", value: response.bytes } });
+    case "chunk": {
+      // The generated code would copy the chunk twice.
+      const writer = new ProtoWriter(lengthDelimitedSize(CHUNK_FIELD, response.bytes.length));
+      writer.bytesField(CHUNK_FIELD, response.bytes);
+      return writer.finish();
+    }
     case "packEnd":
       return encode(schema, { response: { case: "packEnd", value: true } });
   }

@@ -61,8 +61,8 @@ export function framesInSteps(entries: readonly Entry[]): Frames[] {
 /** The frame of a large entry, if its header is in the memory before its payload. */
 function frameAround(entry: Entry): Uint8Array | undefined {
   const { buffer, byteOffset, length } = entry.payload;
-  if (length < limits.reusedFrameBytesMin || byteOffset < ENTRY_HEADER_BYTES || isEmptied(entry))
-    return undefined;
+  if (length < limits.reusedFrameBytesMin || byteOffset < ENTRY_HEADER_BYTES) return undefined;
+  if (isForRun(entry, true)) return undefined;
   const header = new Uint8Array(ENTRY_HEADER_BYTES);
   writeEntryHeader(header, 0, entry);
   const frame = new Uint8Array(buffer, byteOffset - ENTRY_HEADER_BYTES, frameBytes(length));
