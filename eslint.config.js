@@ -69,7 +69,7 @@ const HOT = {
   files: ["src/{client,grpc,http,service,replica,transport}/**/*.ts"],
   ignores: [
     ...JEST.ignores,
-    "src/http/openapi*.ts",
+    "src/http/openapi/**",
     "src/transport/{gossip,serf-rpc}/**",
     "src/transport/port/tls-listener.ts",
   ],

@@ -4,7 +4,7 @@ import { HttpServer } from "../../test/support/http-call.ts";
 import { skipUnless } from "../../test/support/require.ts";
 import { WIRE_STATUS } from "../api/index.ts";
 import { ERROR_CODES } from "../base/index.ts";
-import { OPENAPI } from "./openapi.ts";
+import { OPENAPI } from "./openapi/document.ts";
 import { ROUTES } from "./routes.ts";
 
 type Json = Readonly<Record<string, unknown>>;

@@ -7,7 +7,7 @@ import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
 import { snakeCased } from "./groups.ts";
-import { OPENAPI } from "./openapi.ts";
+import { OPENAPI } from "./openapi/document.ts";
 import {
   namesAllPartitions,
   partitionsIn,

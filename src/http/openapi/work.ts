@@ -1,8 +1,8 @@
 /** The part of the OpenAPI document about the call of workers. */
-import { CONSUMER_ORDERS, WORK_OUTCOMES } from "../api/index.ts";
-import * as limits from "./limits.ts";
-import { inQuery, json, operation, ref, WHOLE } from "./openapi-parts.ts";
-import type { Json } from "./openapi-parts.ts";
+import { CONSUMER_ORDERS, WORK_OUTCOMES } from "../../api/index.ts";
+import * as limits from "../limits.ts";
+import { inQuery, json, operation, ref, WHOLE } from "./parts.ts";
+import type { Json } from "./parts.ts";
 
 function upTo(maximum: number, description: string, minimum = 0): Json {
   return { type: "integer", minimum, maximum, description };

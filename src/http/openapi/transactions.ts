@@ -1,6 +1,6 @@
 /** The part of the OpenAPI document about transactions. */
-import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
-import type { Json } from "./openapi-parts.ts";
+import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
+import type { Json } from "./parts.ts";
 
 const transaction = complete({
   transactional_id: { type: "string" },

@@ -1,8 +1,8 @@
 /** The part of the OpenAPI document for pages that watch a cluster: status, permissions, totals and readers. */
-import * as limits from "./limits.ts";
-import { inQuery, json, operation, ref, WHOLE } from "./openapi-parts.ts";
-import type { Json } from "./openapi-parts.ts";
-import { PAGE } from "./openapi-topics.ts";
+import * as limits from "../limits.ts";
+import { inQuery, json, operation, ref, WHOLE } from "./parts.ts";
+import type { Json } from "./parts.ts";
+import { PAGE } from "./topics.ts";
 
 /** An object that has all its properties. */
 function object(properties: Json, description?: string): Json {

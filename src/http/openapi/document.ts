@@ -1,17 +1,17 @@
 /**
  * The HTTP API as an OpenAPI 3.1 document. Tests compare its routes and statuses with the gateway.
  */
-import { ERROR_CODES } from "../base/index.ts";
-import * as limits from "./limits.ts";
-import { GROUP_PATHS, GROUP_SCHEMAS } from "./openapi-groups.ts";
-import { inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
-import type { Json } from "./openapi-parts.ts";
-import { SEARCH_SCHEMAS, searchOperation } from "./openapi-search.ts";
-import { STATUS_PATHS, STATUS_SCHEMAS } from "./openapi-status.ts";
-import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./openapi-topics.ts";
-import { TRANSACTION_PATHS, TRANSACTION_SCHEMAS } from "./openapi-transactions.ts";
-import { WORK_PATHS, WORK_SCHEMAS } from "./openapi-work.ts";
-import { PARTITIONS_HEADER } from "./origin.ts";
+import { ERROR_CODES } from "../../base/index.ts";
+import * as limits from "../limits.ts";
+import { GROUP_PATHS, GROUP_SCHEMAS } from "./groups.ts";
+import { inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
+import type { Json } from "./parts.ts";
+import { SEARCH_SCHEMAS, searchOperation } from "./search.ts";
+import { STATUS_PATHS, STATUS_SCHEMAS } from "./status.ts";
+import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./topics.ts";
+import { TRANSACTION_PATHS, TRANSACTION_SCHEMAS } from "./transactions.ts";
+import { WORK_PATHS, WORK_SCHEMAS } from "./work.ts";
+import { PARTITIONS_HEADER } from "../origin.ts";
 
 /* The shapes of requests and answers, as JSON Schema 2020-12. */
 

@@ -1,5 +1,5 @@
 /** What the parts of the OpenAPI document share. */
-import { NOT_APPENDED_HEADER } from "../api/index.ts";
+import { NOT_APPENDED_HEADER } from "../../api/index.ts";
 
 interface WholeSchema {
   readonly type: "integer";

@@ -1,7 +1,7 @@
 /** The part of the OpenAPI document about consumer groups. */
-import { CONSUMER_ORDERS } from "../api/index.ts";
-import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./openapi-parts.ts";
-import type { Json } from "./openapi-parts.ts";
+import { CONSUMER_ORDERS } from "../../api/index.ts";
+import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
+import type { Json } from "./parts.ts";
 
 const nullableOffset = { ...WHOLE, type: ["integer", "null"] } as const;
 const nullableText = { type: ["string", "null"] } as const;

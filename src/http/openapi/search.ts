@@ -1,8 +1,8 @@
 /** The OpenAPI description of searches. */
-import { SEARCH_FIELDS } from "../base/index.ts";
-import * as limits from "./limits.ts";
-import { json, operation, ref, WHOLE } from "./openapi-parts.ts";
-import type { Json } from "./openapi-parts.ts";
+import { SEARCH_FIELDS } from "../../base/index.ts";
+import * as limits from "../limits.ts";
+import { json, operation, ref, WHOLE } from "./parts.ts";
+import type { Json } from "./parts.ts";
 
 const OFFSETS = { type: "array", items: WHOLE, minItems: 1, maxItems: limits.topicPartitionsMax };
 

@@ -1,7 +1,7 @@
 /** The part of the OpenAPI document about the administration of topics. */
-import * as limits from "./limits.ts";
-import { inQuery, json, NOT_APPENDED, operation, ref } from "./openapi-parts.ts";
-import type { Json } from "./openapi-parts.ts";
+import * as limits from "../limits.ts";
+import { inQuery, json, NOT_APPENDED, operation, ref } from "./parts.ts";
+import type { Json } from "./parts.ts";
 
 const settings = { type: "object", additionalProperties: { type: "string" } };
 
