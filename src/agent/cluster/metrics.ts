@@ -17,6 +17,9 @@ export class ClusterMetrics {
     this.#observer = observer;
     this.#leader = replica.status.leader;
     observer.count("leader_changes_total", 0);
+    for (const outcome of ["commit", "abort", "timeout"]) {
+      observer.count("transactions_ended_total", 0, { outcome });
+    }
     replica.onChange(() => this.#countLeaderChange());
   }
 

@@ -2,7 +2,6 @@ import type { ProglogError } from "../errors.ts";
 import type { Span } from "../observer.ts";
 import type { TopicPartition } from "../topic.ts";
 import type { RecordHeader } from "./batch.ts";
-import type { TransactionalAppend } from "./transaction-requests.ts";
 
 /** Identifies an append of an idempotent producer, so that a repetition is recognised. */
 export interface ProducerStamp {
@@ -55,6 +54,13 @@ export interface TargetedBatch {
   /** A RecordBatch (magic 2) without a producer stamp. */
   readonly batch: Uint8Array;
   readonly expectedOffset?: number | undefined;
+}
+
+/** Makes an append a part of a transaction. Its batch must have the transactional attribute. */
+export interface TransactionalAppend {
+  readonly transactionalId: string;
+  /** Transaction version 2: the batch adds its partition, and opens the transaction if needed. */
+  readonly addsPartition: boolean;
 }
 
 export interface AppendOptions {

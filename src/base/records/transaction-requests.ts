@@ -37,13 +37,6 @@ export function transactionRefusalOf(error: ProglogError): TransactionRefusal | 
   return error.details["reason"] as TransactionRefusal | undefined;
 }
 
-/** Makes an append a part of a transaction. Its batch must have the transactional attribute. */
-export interface TransactionalAppend {
-  readonly transactionalId: string;
-  /** Transaction version 2: the batch adds its partition, and opens the transaction if needed. */
-  readonly addsPartition: boolean;
-}
-
 interface TransactionRequest {
   readonly transactionalId: string;
   /**
