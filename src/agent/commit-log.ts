@@ -15,10 +15,7 @@ import type {
 import { findPartition } from "../service/index.ts";
 import type { ListedTopic, PartitionReader, Topics } from "../service/index.ts";
 
-type Reads = Omit<
-  PartitionReader,
-  "topic" | "topicId" | "partition" | "erasures" | "isErased" | "stableOffset"
->;
+type Reads = Pick<PartitionReader, "lowestOffset" | "highWatermark" | "offsetAtTime" | "onCommit">;
 type Calls = Pick<Topics, "append" | "appendBatch" | "createProducer" | "readBarrier" | "servers">;
 type CommittedTopic = Omit<ListedTopic, "partitionCount">;
 
@@ -33,6 +30,14 @@ export interface CommitLog
   readonly erasures?: number;
   /** Reads are empty from here on. It is below the high watermark while a transaction is open. */
   readonly stableOffset?: number;
+  /**
+   * Whole batches from `offset` on: about `maxBytes`, but at least one. The first may begin before
+   * `offset`, and the arrays must not be modified. Aborted records and markers are batches without
+   * records. Rejects with `OFFSET_OUT_OF_RANGE` and `DATA_LOSS`.
+   */
+  read(offset: number, maxBytes: number, signal?: AbortSignal): Promise<readonly Uint8Array[]>;
+  /** The same from memory; undefined if the disk would have to be read. */
+  readCached(offset: number, maxBytes: number): readonly Uint8Array[] | undefined;
   /**
    * A partition of a topic besides `default`; undefined if this server does not know it, or not yet.
    * The same object as long as the topic exists.

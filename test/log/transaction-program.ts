@@ -15,9 +15,10 @@ export async function runTransactions(seed: number, steps: number): Promise<void
   const random = seededRandom(seed);
   const choose = (count: number): number => below(random, count);
   const pick = <T>(all: readonly T[]): T => all[choose(all.length)] as T;
+  // Twelve consecutive seeds have all combinations.
   const options = {
-    segmentBytesMax: pick([700, 2_500, 9_000]),
-    tailCacheBytesMax: pick([0, 1_500, 1e6]),
+    segmentBytesMax: [700, 2_500, 9_000][seed % 3] as number,
+    tailCacheBytesMax: [0, 1_500, 0, 1e6][seed % 4] as number,
   };
   let disk = new FaultDisk({ random: seededRandom(seed) });
   await prepare(disk);

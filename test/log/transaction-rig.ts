@@ -8,7 +8,6 @@ import {
   ENTRY_TYPE,
   isGapBatch,
   isMarkerBatch,
-  markerResult,
 } from "../../src/base/index.ts";
 import type {
   EntryType,
@@ -235,6 +234,9 @@ function of(model: Model, place: Place): ModelPartition {
 function textsOf(batch: Uint8Array): string[] {
   const { from, to } = offsetsOf(batch);
   if (isGapBatch(batch)) return Array.from({ length: to - from }, () => GAP);
-  if (isMarkerBatch(batch)) return [markerResult(batch)];
-  return decodeBatch(batch).map(({ value }) => (value ? Buffer.from(value).toString() : ERASED));
+  return decodeBatch(batch).map(({ key, value }) => {
+    if (value === null) return ERASED;
+    if (isMarkerBatch(batch)) return key?.[3] === 1 ? "commit" : "abort";
+    return Buffer.from(value).toString();
+  });
 }

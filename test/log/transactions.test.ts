@@ -53,7 +53,7 @@ function damageEntry(disk: FaultDisk, index: number, type: number): void {
 }
 
 test("a random program of transactions against a model", async () => {
-  for (const seed of [101, 102]) await runTransactions(seed, 120);
+  for (const seed of [103, 108]) await runTransactions(seed, 120);
 });
 
 for (const tailCacheBytesMax of [0, 1e6]) {
