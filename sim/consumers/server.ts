@@ -175,11 +175,16 @@ export class Server {
   #topicsPort(): Topics {
     const isLeading = (): boolean => this.known === this && this.process.isUp;
     const named = (name: string): Topic | undefined => this.#topics.get(name)?.state;
+    const withId = (id: number): Topic | undefined => {
+      for (const { state } of this.#topics.values()) if (state.id === id) return state;
+      return undefined;
+    };
     const used: Partial<Topics> = {
       named,
-      withId: (id) => {
-        for (const { state } of this.#topics.values()) if (state.id === id) return state;
-        return undefined;
+      withId,
+      countRecords: ({ topicId, partition }, from, to = Infinity) => {
+        const view = this.#topics.get(withId(topicId)?.name ?? "")?.views[partition];
+        return Math.max(0, Math.min(to, view?.highWatermark ?? 0) - from);
       },
       partition: ({ topic, partition }) => this.#topics.get(topic)?.views[partition],
       appendAll: (entry) => this.#append(entry).then(() => []),

@@ -31,6 +31,8 @@ export interface Offsets {
   readonly next: number;
   /** The first offset appended at or after the requested time, if there is one. */
   readonly atTimestamp: number | undefined;
+  /** The first offset of the oldest open transaction, at which reads wait. Absent if there is none. */
+  readonly stable?: number;
 }
 
 /** The offsets of one partition. The epoch is undefined for `default`. */
@@ -98,23 +100,25 @@ function consistencyOf(linearizable: boolean): Consistency {
 }
 
 export function encodeGetOffsetsResponse(offsets: TopicOffsets, linearizable = false): Buffer {
-  const { lowest, next, atTimestamp, topicEpoch = 0 } = offsets;
+  const { lowest, next, atTimestamp, stable, topicEpoch = 0 } = offsets;
   return encode(GetOffsetsResponseSchema, {
     consistency: consistencyOf(linearizable),
     lowest: BigInt(lowest),
     next: BigInt(next),
     topicEpoch: BigInt(topicEpoch),
     ...(atTimestamp === undefined ? {} : { atTimestamp: BigInt(atTimestamp) }),
+    ...(stable === undefined ? {} : { stable: BigInt(stable) }),
   });
 }
 
 export function decodeGetOffsetsResponse(bytes: Uint8Array): TopicOffsets {
-  const { lowest, next, atTimestamp, topicEpoch } = decode(GetOffsetsResponseSchema, bytes);
+  const { lowest, next, atTimestamp, stable, topicEpoch } = decode(GetOffsetsResponseSchema, bytes);
   return {
     ...(topicEpoch === 0n ? {} : { topicEpoch: safe(topicEpoch, "topic_epoch") }),
     lowest: safe(lowest, "lowest"),
     next: safe(next, "next"),
     atTimestamp: atTimestamp === undefined ? undefined : safe(atTimestamp, "at_timestamp"),
+    ...(stable === undefined ? {} : { stable: safe(stable, "stable") }),
   };
 }
 

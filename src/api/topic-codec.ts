@@ -37,9 +37,10 @@ export function encodeListTopicsResponse(page: TopicPage): Buffer {
       name,
       id,
       settings: { ...settings },
-      partitions: partitions.map(({ lowest, next, sizeBytes }) => ({
+      partitions: partitions.map(({ lowest, next, stable, sizeBytes }) => ({
         lowest: BigInt(lowest),
         next: BigInt(next),
+        ...(stable === undefined ? {} : { stable: BigInt(stable) }),
         sizeBytes: BigInt(sizeBytes),
       })),
     })),
@@ -58,9 +59,10 @@ export function decodeListTopicsResponse(bytes: Uint8Array): TopicPage {
       name,
       id,
       settings,
-      partitions: partitions.map(({ lowest, next, sizeBytes }) => ({
+      partitions: partitions.map(({ lowest, next, stable, sizeBytes }) => ({
         lowest: safe(lowest, "lowest"),
         next: safe(next, "next"),
+        ...(stable === undefined ? {} : { stable: safe(stable, "stable") }),
         sizeBytes: safe(sizeBytes, "size_bytes"),
       })),
     })),

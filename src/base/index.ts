@@ -55,6 +55,7 @@ export {
   BatchBuilder,
   checkRecord,
   encodeBatch,
+  portableBatch,
   recordBytes,
   recordSize,
   replaceRecords,

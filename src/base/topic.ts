@@ -109,6 +109,8 @@ export interface PartitionInfo {
   readonly lowest: number;
   /** One past the highest committed offset. */
   readonly next: number;
+  /** The first offset of the oldest open transaction, at which reads wait. Absent if there is none. */
+  readonly stable?: number;
   /** The approximate size of its records. */
   readonly sizeBytes: number;
 }

@@ -119,7 +119,7 @@ export class Endpoint {
   async *events(
     path: string,
     signal: AbortSignal | undefined,
-    onId?: (id: string) => void,
+    onId?: (id: string) => boolean,
   ): AsyncGenerator<unknown, void, undefined> {
     const headers = { accept: "text/event-stream" };
     const { body } = await this.#request(path, { headers }, signal);

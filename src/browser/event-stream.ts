@@ -10,11 +10,12 @@ export interface ServerSentEvent {
 /**
  * Parses the events of a response in WHATWG's format. `EventSource` is not used because it cannot
  * be ended by a signal, cannot send custom requests, and reconnects without limit. An event that is
- * larger than any record throws `INTERNAL`. `onId` gets the ids that come without data.
+ * larger than any record throws `INTERNAL`. `onId` gets the ids that come without data, and returns
+ * true to end the response.
  */
 export async function* readEvents(
   body: ReadableStream<Uint8Array>,
-  onId?: (id: string) => void,
+  onId?: (id: string) => boolean,
 ): AsyncGenerator<ServerSentEvent, void, undefined> {
   const decoder = new TextDecoder();
   const reader = body.getReader();
@@ -34,7 +35,7 @@ export async function* readEvents(
         parts = [];
         chars = 0;
         if (data !== undefined) yield { event, id, data };
-        else if (id !== "") onId?.(id);
+        else if (id !== "" && onId?.(id) === true) return;
       }
       lineEnd = rest.endsWith("\n") ? "\n" : "";
       parts.push(rest.slice(0, rest.length - lineEnd.length));

@@ -107,7 +107,7 @@ export interface ServerListings {
   readonly servers: readonly ServerListing[];
 }
 
-/** The first offset to read, and the end of the log. */
+/** The first offset to read, and the end of a read that does not follow the log. */
 interface Range {
   readonly start: number;
   readonly logEnd: number;
@@ -303,7 +303,7 @@ export class HttpLog {
     return this.#append(JSON.stringify({ records: json }), signal);
   }
 
-  /** Reads the record at one offset. Rejects with `OFFSET_OUT_OF_RANGE` if there is none. */
+  /** Reads the first record from an offset on. Rejects with `OFFSET_OUT_OF_RANGE` if there is none. */
   read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
     const path = `/v1/records?offset=${offset}&limit=1${this.#topic}${this.#freshness(options)}`;
     return this.#endpoint.get(path, options.signal, async (response) => {
@@ -343,15 +343,16 @@ export class HttpLog {
       follow ? limits.followRetryAttemptsMax : this.#endpoint.attemptsMax,
     );
     let next = range.start;
+    // The server names the last of some offsets without a record in an id without data.
+    const onId = (id: string): boolean => {
+      if (Number(id) >= next) next = Number(id) + 1;
+      return next >= logEnd;
+    };
     while (next < logEnd && left > 0) {
       const beganMs = performance.now();
+      let asked = Math.min(left, logEnd - next);
       try {
-        for await (const record of this.#events(
-          next,
-          Math.min(left, logEnd - next),
-          range.topicEpoch,
-          options,
-        )) {
+        for await (const record of this.#events(next, asked, range.topicEpoch, options, onId)) {
           // A topic can have offsets without a record.
           if (record.offset < next || (this.#topic === "" && record.offset !== next)) {
             const message = `the server sent offset ${record.offset} instead of ${next}`;
@@ -362,6 +363,8 @@ export class HttpLog {
           left -= 1;
           retries.reset();
           yield record;
+          // After a gap, the server would wait for more records than the range has.
+          if (--asked > 0 && next >= logEnd) return;
         }
         if (next >= logEnd || left <= 0) return;
         throw new ProglogError("UNAVAILABLE", "the server ended the stream");
@@ -384,10 +387,11 @@ export class HttpLog {
   }
 
   offsets(options: OffsetsOptions = {}): Promise<Offsets> {
-    return this.#offsets(options).then(({ lowest, next, atTimestamp }) => ({
+    return this.#offsets(options).then(({ lowest, next, atTimestamp, stable }) => ({
       lowest,
       next,
       atTimestamp,
+      ...(stable !== undefined && { stable }),
     }));
   }
 
@@ -434,12 +438,13 @@ export class HttpLog {
     recordsMax: number,
     topicEpoch: number,
     options: ReadOptions,
+    onId: (id: string) => boolean,
   ): AsyncGenerator<ReadRecord, void, undefined> {
     const limit = Number.isFinite(recordsMax) ? `&limit=${recordsMax}` : "";
     // After a deletion, another topic may have the name. Its offsets mean other records.
     const topic = `${this.#topic}${topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`}`;
     const path = `/v1/records?offset=${from}&follow=true${limit}${topic}${this.#freshness(options)}`;
-    for await (const json of this.#endpoint.events(path, options.signal)) {
+    for await (const json of this.#endpoint.events(path, options.signal, onId)) {
       yield recordFromJson(json, this.#partition);
     }
   }
@@ -452,15 +457,16 @@ export class HttpLog {
       return { start: from, logEnd: Infinity, topicEpoch: 0 };
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
     const offsets = await this.#offsets({ timestampMs, signal });
-    const { lowest, next, atTimestamp, topicEpoch } = offsets;
+    const { lowest, next, stable = next, atTimestamp, topicEpoch } = offsets;
     if (typeof from === "number" && follow) return { start: from, logEnd: Infinity, topicEpoch };
     const own = this.#ownEnd;
     const ownNext = own?.topicEpoch === topicEpoch ? own.next : 0;
-    let logEnd = Math.max(next, ownNext, minOffset + 1);
+    let logEnd = Math.max(stable, ownNext, minOffset + 1);
     if (from === "start") return { start: lowest, logEnd, topicEpoch };
     if (from === "end") return { start: logEnd, logEnd, topicEpoch };
     // If the server has no record since then, the first record that it lacks may be the one.
     if (from instanceof Date) return { start: atTimestamp ?? next, logEnd, topicEpoch };
+    if (from <= next) return { start: from, logEnd, topicEpoch };
     if (from > logEnd)
       logEnd = Math.max(logEnd, await endByError((offset) => this.read(offset, { signal })));
     if (from > logEnd)

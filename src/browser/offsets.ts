@@ -12,12 +12,15 @@ export interface Offsets {
   readonly next: number;
   /** The first offset appended at or after the requested time, if there is one. */
   readonly atTimestamp: number | undefined;
+  /** The first offset of the oldest open transaction, at which reads wait. Absent if there is none. */
+  readonly stable?: number;
 }
 
-export function offsetsFromJson({ lowest, next, at_timestamp: at }: Json): Offsets {
+export function offsetsFromJson({ lowest, next, stable, at_timestamp: at }: Json): Offsets {
   return {
     lowest: Number(lowest),
     next: Number(next),
     atTimestamp: typeof at === "number" ? at : undefined,
+    ...(typeof stable === "number" && { stable }),
   };
 }

@@ -4,7 +4,8 @@ import type { SignalOptions } from "./endpoint.ts";
 export interface StreamOptions extends SignalOptions {
   /**
    * Continue with new records. Default: end at the record that is the last one at the time of the
-   * call.
+   * call, or before an open transaction. The read waits for that transaction only if the page has
+   * appended records behind it.
    */
   readonly follow?: boolean | undefined;
   /** End after this number of records. */

@@ -108,8 +108,13 @@ export function topicFromJson(topic: Json): TopicInfo {
     id: String(id),
     settings: asObject(settings) as TopicInfo["settings"],
     partitions: partitions.map((each: unknown) => {
-      const { lowest, next, size_bytes: sizeBytes } = asObject(each);
-      return { lowest: Number(lowest), next: Number(next), sizeBytes: Number(sizeBytes) };
+      const { lowest, next, stable, size_bytes: sizeBytes } = asObject(each);
+      return {
+        lowest: Number(lowest),
+        next: Number(next),
+        ...(typeof stable === "number" && { stable }),
+        sizeBytes: Number(sizeBytes),
+      };
     }),
   };
 }

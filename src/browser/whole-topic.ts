@@ -138,8 +138,12 @@ export class WholeTopic {
         `/v1/records?${this.#query}${epoch}&offset=${position.join(".")}&follow=${follow}&event_ids=false` +
         `${Number.isFinite(left) ? `&limit=${left}` : ""}${mustBeFresh ? "&linearizable=true" : ""}`;
       let lastId = "";
+      const onId = (id: string): boolean => {
+        lastId = id;
+        return false;
+      };
       try {
-        for await (const json of this.#endpoint.events(path, signal, (id) => (lastId = id))) {
+        for await (const json of this.#endpoint.events(path, signal, onId)) {
           const record = this.#recordOf(json);
           const { partition, offset } = record;
           // Partitions that were added begin at 0.
@@ -180,8 +184,9 @@ export class WholeTopic {
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
     const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal });
     if (isList) position.push(...(from as readonly number[]));
-    for (const { lowest, next, atTimestamp } of partitions.slice(position.length)) {
-      position.push(isList || from === "start" ? lowest : (atTimestamp ?? next));
+    for (const { lowest, next, stable = next, atTimestamp } of partitions.slice(position.length)) {
+      if (isList || from === "start") position.push(lowest);
+      else position.push(from === "end" ? stable : (atTimestamp ?? next));
     }
     return topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`;
   }

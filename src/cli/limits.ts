@@ -20,3 +20,9 @@ export const mirrorPollMs = 500;
 
 /** How long the first request to an S3 server is repeated. Its address may be wrong. */
 export const firstContactMs = 5_000;
+
+/** After this time, `consume` looks whether it waits for an open transaction, and says so. */
+export const heldNoticeMs = 2_000;
+/** A mirror appends gaps together with the batches between them, up to this size and number at once. */
+export const mirrorPiecesBytesMax: number = 512 * 1024;
+export const mirrorPiecesMax = 512;

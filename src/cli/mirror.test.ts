@@ -12,6 +12,7 @@ import { connect } from "../client/index.ts";
 import { FakeLogServer } from "../client/testing/fake-log-server.ts";
 import { oversizedBatch } from "./copied-record.ts";
 import * as limits from "./limits.ts";
+import { PartitionMirror } from "./mirror/partition-mirror.ts";
 
 async function valuesAt(address: string): Promise<string[]> {
   await using client = connect(address);
@@ -245,19 +246,25 @@ test("a failed append before an oversized record is an error", async () => {
   assert.match(stderr, /not any more/);
 });
 
-test("mirror fails at offsets without a record, at the end and between records", async () => {
+test("mirror keeps the offsets of a batch with a gap, and repeats an append without an answer", async (t) => {
   await using from = await FakeLogServer.start();
-  await using to = await FakeLogServer.start();
   const batch = encodeBatch([{ value: Buffer.from("a") }], { nowMs: 1_000 });
   // The last offset delta.
   new DataView(batch.buffer, batch.byteOffset).setInt32(23, 2);
   from.addBatch(replaceRecords(batch, batch.subarray(BATCH_OVERHEAD_BYTES), BATCH_CODEC.none));
-  const args = ["mirror", "--from", from.address, "--to", to.address];
-  for (const mode of [["--until-end"], ["--until-end"], []]) {
-    const { code, stderr } = await runCli([...args, ...mode]);
-    assert.equal(code, 1);
-    assert.match(stderr, /no record at offset 1, and mirror cannot copy a gap/);
-    from.add("b");
-  }
-  assert.deepEqual(to.values, ["a"]);
+  from.add("b");
+  await using source = connect(from.address);
+  await using mirrored = connect((await startServer(t)).rpcAddress);
+  const target = mirrored.topic("copy", { create: true });
+  const produceBatches = target.produceBatches.bind(target);
+  const calls = t.mock.method(target, "produceBatches");
+  calls.mock.mockImplementationOnce(async (batches, offset) => {
+    await produceBatches(batches, offset);
+    throw new ProglogError("UNAVAILABLE", "the connection broke");
+  });
+  const mirror = new PartitionMirror({ source, target, shift: 0, shiftFlag: String }, "mirror");
+  await mirror.copy({ follow: false, isComplete: true, signal: t.signal });
+  const copied: string[] = [];
+  for await (const record of target.records()) copied.push(`${record.offset} ${record.text()}`);
+  assert.deepEqual([copied, mirror.copied], [["0 a", "3 b"], 2]);
 });

@@ -68,7 +68,8 @@ export interface RecordsOptions extends ReadOptions {
   readonly from?: Position | undefined;
   /**
    * Continue with new records. Default: end at the record that is the last one at the time of the
-   * call.
+   * call, or before an open transaction. The read waits for that transaction only if it must include
+   * records behind it: see `consistency` and `minOffset`.
    */
   readonly follow?: boolean | undefined;
   /** End after this number of records. */

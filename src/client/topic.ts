@@ -7,6 +7,8 @@ import {
   type RequestedTarget,
 } from "../api/index.ts";
 import {
+  batchBaseOffset,
+  batchEndOffset,
   closable,
   type ClosableStream,
   type Consumer,
@@ -22,7 +24,7 @@ import { checkAppend } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
 import { PartitionReader } from "./consume/partition-reader.ts";
 import type { BatchSource } from "./consume/read-batches.ts";
-import type { ReadRecord } from "./consume/read-record.ts";
+import { PARTITION_RECORDS, type ReadRecord } from "./consume/read-record.ts";
 import { type MessageSource, RecordStream } from "./consume/record-stream.ts";
 import { search, type SearchPages } from "./consume/search.ts";
 import type {
@@ -112,14 +114,21 @@ export class Topic {
     });
   }
 
-  /** @private For `proglog mirror`: appends a RecordBatch to a topic, at this offset or not at all. */
-  async produceBatch(
-    batch: Uint8Array,
-    expectedOffset: number,
+  /** @private For `proglog mirror`: appends RecordBatches to a topic, from this offset on or not at all. */
+  async produceBatches(
+    batches: readonly Uint8Array[],
+    firstOffset: number,
     signal?: AbortSignal,
   ): Promise<void> {
     const { log, partition, create } = this.#target;
-    const request = encodeProduceAllRequest([{ log, partition, create, batch, expectedOffset }]);
+    let next = firstOffset;
+    const request = encodeProduceAllRequest(
+      batches.map((batch) => {
+        const expectedOffset = next;
+        next += batchEndOffset(batch) - batchBaseOffset(batch);
+        return { log, partition, create, batch, expectedOffset };
+      }),
+    );
     const { connection, appends: turns } = this.#calls;
     const answers = await this.#calls.attempts(
       { signal, isRepeatable: isNotAppended, turns },
@@ -130,8 +139,8 @@ export class Topic {
   }
 
   /**
-   * Reads the record at one offset. The error `OFFSET_OUT_OF_RANGE` has `lowest` and `next` in its
-   * details.
+   * Reads the record at one offset, or the next one if that offset has none. The error
+   * `OFFSET_OUT_OF_RANGE` has `lowest` and `next` in its details.
    */
   read(offset: number, options: ReadOptions = {}): Promise<ReadRecord> {
     warnOfUnknown("read()", options, READ_OPTIONS);
@@ -145,13 +154,14 @@ export class Topic {
    */
   records(options: RecordsOptions = {}): RecordStream {
     warnOfUnknown("records()", options, RECORDS_OPTIONS);
-    return new RecordStream((signal) => this.#messages(options, signal), options);
+    const open = (signal: AbortSignal): MessageSource => this.#messages(options, signal);
+    return new RecordStream(open, options, PARTITION_RECORDS, options.limit);
   }
 
   /**
    * Like `records`, but returns whole RecordBatches as the server stores them: one array for each
    * message. Checksums are not verified. The first batch may begin before the range, and the last
-   * one may end after it.
+   * one may end after it. Batches without records take the place of aborted records and of markers.
    */
   batches(options: RecordsOptions = {}): ClosableStream<readonly Uint8Array[]> {
     warnOfUnknown("batches()", options, RECORDS_OPTIONS);

@@ -5,6 +5,7 @@ import {
   batchEndOffset,
   concatBytes,
   isEmptiedBatch,
+  isGapBatch,
   readBatchHeader,
   RecordCursor,
 } from "../base/index.ts";
@@ -49,19 +50,39 @@ export class Chunk implements KeyRange {
   /** By offset, the records that are too large. They are not in `#bytes`. */
   #unfit: Map<number, Found> | undefined;
   #unfitBytes = 0;
+  /** The end of each gap, and the number of offsets in all gaps up to there. */
+  readonly #gapEnds: number[] = [];
+  readonly #gapSums: number[] = [];
 
   constructor(from: number) {
     this.from = this.to = from;
   }
 
   get memoryBytes(): number {
-    const bytes = this.#length + this.#unfitBytes + this.offsets.length * limits.chunkRecordBytes;
+    const rows = this.offsets.length + this.#gapEnds.length;
+    const bytes = this.#length + this.#unfitBytes + rows * limits.chunkRecordBytes;
     return Math.max(bytes, limits.chunkBytesMin);
   }
 
   get isFull(): boolean {
     const bytes = this.#length + this.#unfitBytes;
     return bytes >= limits.chunkBytesMax || this.offsets.length >= limits.chunkRecordsMax;
+  }
+
+  gapsBelow(offset: number): number {
+    const ends = this.#gapEnds;
+    const at = indexAt({ from: this.from, offsets: ends }, offset);
+    const before = this.#gapSums[at - 1] ?? 0;
+    const end = ends[at];
+    return end === undefined
+      ? before
+      : Math.max(before, (this.#gapSums[at] as number) - (end - offset));
+  }
+
+  /** The offsets from its end up to `to` are a gap. */
+  addGap(to: number): void {
+    this.#gapSums.push((this.#gapSums.at(-1) ?? 0) + to - this.to);
+    this.#gapEnds.push(to);
   }
 
   recordAt(offset: number): Found {
@@ -155,7 +176,8 @@ export function* chunksOf(
   let chunk = new Chunk(from);
   let keptBytes = 0;
   for (const { batch, records } of batches) {
-    if (!isEmptiedBatch(batch)) {
+    if (isGapBatch(batch)) chunk.addGap(batchEndOffset(batch));
+    else if (!isEmptiedBatch(batch)) {
       const cursor = cursorIn(batch, records);
       const { leaderEpoch } = readBatchHeader(batch);
       cursor.skipTo(from);

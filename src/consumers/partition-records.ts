@@ -43,7 +43,7 @@ export class PartitionRecords implements SourceRecords {
   }
 
   get end(): number {
-    return this.log.highWatermark;
+    return this.log.stableOffset;
   }
 
   /** Why records could not be read when they were last needed. */

@@ -14,18 +14,16 @@ import type { ActiveGroups } from "./active-groups.ts";
 import { deadTopicOf } from "./dead-letter.ts";
 import * as limits from "./limits.ts";
 
-type Offsets = Pick<PartitionReader, "lowestOffset" | "highWatermark">;
-
 /** The unfinished records, with those of a redrive. */
 export function lagOf(topics: Topics, group: Group): number {
   let lag = 0;
   for (const [partition, log] of partitionsOf(topics, group).entries()) {
-    lag += lagIn(group.partitions[partition], log);
+    lag += lagIn(topics, group.partitions[partition], log);
   }
   const { dead } = group;
   const letters = dead.redriveTo === 0 ? undefined : lettersOf(topics, group);
   if (letters?.topicId !== dead.redriveTopicId) return lag;
-  return lag + lagIn(dead, { lowestOffset: letters.lowestOffset, highWatermark: dead.redriveTo });
+  return lag + lagIn(topics, dead, letters, dead.redriveTo);
 }
 
 export function lettersOf(topics: Topics, group: Group): PartitionReader | undefined {
@@ -81,7 +79,7 @@ export function descriptionOf(
       partition,
       committed: Math.max(log.lowestOffset, source === undefined ? 0 : lowestOf(source)),
       end: log.highWatermark,
-      lagRecords: lagIn(source, log),
+      lagRecords: lagIn(topics, source, log),
       problem: records?.problemOf(partition),
     };
   });
@@ -106,17 +104,23 @@ function partitionsOf(topics: Topics, { topic, topicId }: Group): PartitionReade
 }
 
 /** `source` is undefined for a partition that is newer than the group's latest poll. */
-function lagIn(source: Source | undefined, { lowestOffset, highWatermark }: Offsets): number {
+function lagIn(
+  topics: Topics,
+  source: Source | undefined,
+  log: PartitionReader,
+  end?: number,
+): number {
+  const { lowestOffset } = log;
   const cursor = Math.max(source?.cursor ?? 0, lowestOffset);
   const pending = Math.min(source?.pending ?? 0, cursor - lowestOffset);
-  return Math.max(0, highWatermark - cursor) + pending;
+  return topics.countRecords(log, cursor, end) + pending;
 }
 
 function deadRecordsOf(topics: Topics, group: Group): number {
   const letters = lettersOf(topics, group);
   if (letters === undefined) return 0;
   const covered = letters.topicId === group.dead.redriveTopicId ? group.dead.redriveTo : 0;
-  return letters.highWatermark - Math.max(covered, letters.lowestOffset);
+  return topics.countRecords(letters, Math.max(covered, letters.lowestOffset));
 }
 
 function workersOf(groups: ActiveGroups, group: Group): string[] {

@@ -16,7 +16,7 @@ export async function cursorsOf(
     findPartition(topics, { topic, partition }),
   );
   if (from === "start") return logs.map(({ lowestOffset }) => lowestOffset);
-  if (from === "end") return logs.map(({ highWatermark }) => highWatermark);
+  if (from === "end") return logs.map(({ stableOffset }) => stableOffset);
   if ("getTime" in from) {
     const cursors: number[] = [];
     for (const log of logs) {

@@ -103,7 +103,7 @@ export class Table implements ConsumerTable {
     return this.#change(key, (group) => {
       const letters = lettersOf(deps.topics, group);
       if (letters === undefined) return 0;
-      return core.redrive(group, letters.topicId, letters.lowestOffset, letters.highWatermark);
+      return core.redrive(group, letters.topicId, letters.lowestOffset, letters.stableOffset);
     });
   }
 

@@ -18,6 +18,7 @@ const topics = {
   listed: { named: () => undefined },
   withId: (id: number) => ({ 0: { name: "default" }, [TOPIC_ID]: { name: "orders" } })[id],
   partition: ({ topic }: { topic: string }) => ({ topic, lowestOffset: 0, highWatermark: END }),
+  countRecords: (_: unknown, from: number) => Math.max(0, END - from),
 } as unknown as Topics;
 
 function commit(

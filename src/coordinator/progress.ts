@@ -86,8 +86,7 @@ export class ProgressReader {
     if (topic === undefined || range === undefined) return undefined;
     const { lowestOffset, nextOffset: end } = range;
     const committed = positionOf(this.#table.offset(groupId, place));
-    // A client can commit an offset that does not exist yet.
-    const lagRecords = Math.max(0, end - Math.max(lowestOffset, committed ?? 0));
+    const lagRecords = this.#topics.countRecords(place, Math.max(lowestOffset, committed ?? 0));
     return { topic, partition, committed, end, lagRecords, member };
   }
 

@@ -41,10 +41,10 @@ export function partitionsOf(
 /** The offset of a position, as for a consumer that begins there. */
 async function offsetAt(log: PartitionReader, to: GroupPosition): Promise<number> {
   if (to === "start") return log.lowestOffset;
-  if (to === "end") return log.highWatermark;
+  if (to === "end") return log.stableOffset;
   if (to instanceof Date) {
     // Records that are appended during the search must be read too.
-    const end = log.highWatermark;
+    const end = log.stableOffset;
     return (await firstAtTime(log, to.getTime()))?.offset ?? end;
   }
   const { topic, partition, lowestOffset: lowest, highWatermark: next } = log;

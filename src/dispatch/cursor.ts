@@ -2,7 +2,7 @@
 import { addRecord, countSkipped, hasRoomForLane, laneKeyOf, openLane } from "./lanes.ts";
 import * as limits from "./limits.ts";
 import { indexAt } from "./records.ts";
-import type { SourceRecords } from "./records.ts";
+import type { KeyRange, SourceRecords } from "./records.ts";
 import type { Lane, Source } from "./state.ts";
 
 /** The work that a group may still do in this turn of the event loop. */
@@ -33,7 +33,7 @@ export function advance(
       const offset = offsets[at] as number;
       if (offset >= end) break;
       if (--budget.steps < 0 || !changes.hasRoom) return "paused";
-      if (offset > source.cursor) skipTo(source, offset);
+      if (offset > source.cursor) skipTo(source, offset, range);
       const key = laneKeyOf(group, offset, keys[at] as number);
       const known = lanes.get(key);
       if (known === undefined && !hasRoomForLane(group)) {
@@ -49,15 +49,17 @@ export function advance(
       }
       addRecord(known, offset);
     }
-    skipTo(source, Math.min(range.to, end));
+    skipTo(source, Math.min(range.to, end), range);
     if (--budget.steps < 0) return "paused";
   }
   return "end";
 }
 
-/** Passes offsets that have no record any more. */
-function skipTo(source: Source, offset: number): void {
+/** Passes offsets without a record. Only those that have lost one count as skipped. */
+function skipTo(source: Source, offset: number, range?: KeyRange): void {
   if (offset <= source.cursor) return;
-  countSkipped(source, offset - source.cursor);
+  const gaps = range === undefined ? 0 : range.gapsBelow(offset) - range.gapsBelow(source.cursor);
+  if (gaps > 0) source.group.context.changes.source(source);
+  countSkipped(source, offset - source.cursor - gaps);
   source.cursor = offset;
 }

@@ -4,7 +4,7 @@ import type { LeasedRecord, ProglogError } from "../base/index.ts";
 /** In place of the hash of a key. */
 export const NO_KEY = -1;
 
-/** The records in a range of offsets. Offsets that are missing were erased or removed. */
+/** The records in a range of offsets. Offsets that are missing were erased or removed, or are gaps. */
 export interface KeyRange {
   readonly from: number;
   readonly to: number;
@@ -12,6 +12,8 @@ export interface KeyRange {
   readonly offsets: readonly number[];
   /** For each of `offsets`, the result of `hashBytes` for its key, or `NO_KEY`. */
   readonly keys: readonly number[];
+  /** How many offsets below this one never had a record for the group, such as aborted ones. */
+  gapsBelow(offset: number): number;
 }
 
 export type Found =
@@ -36,7 +38,10 @@ export interface SourceRecords {
 }
 
 /** The position of the first record at or after an offset. */
-export function indexAt({ from, offsets }: KeyRange, offset: number): number {
+export function indexAt(
+  { from, offsets }: Pick<KeyRange, "from" | "offsets">,
+  offset: number,
+): number {
   if (offsets[offset - from] === offset) return offset - from;
   let low = 0;
   for (let high = offsets.length; low < high;) {

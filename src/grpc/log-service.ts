@@ -27,6 +27,7 @@ import {
   BATCHES,
   consume,
   listTopics,
+  offsetsOf,
   offsetsSince,
   searchRecords,
   tailsOf,
@@ -264,13 +265,9 @@ export class LogService {
     const { log } = await tailsOf(this.#tails, request, openCallOf(call)?.access, signal);
     const { timestampMs, linearizable } = request;
     const topicEpoch = topicEpochOf(log.topicId);
-    if (timestampMs !== undefined) {
-      const offsets = await offsetsSince(log, timestampMs, signal());
-      return encodeGetOffsetsResponse(withFields(offsets, { topicEpoch }), linearizable);
-    }
-    const { lowestOffset: lowest, highWatermark: next } = log;
-    const offsets = { lowest, next, atTimestamp: undefined, topicEpoch };
-    return encodeGetOffsetsResponse(offsets, linearizable);
+    const offsets =
+      timestampMs === undefined ? offsetsOf(log) : await offsetsSince(log, timestampMs, signal());
+    return encodeGetOffsetsResponse(withFields(offsets, { topicEpoch }), linearizable);
   }
 
   /**

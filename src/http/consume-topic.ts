@@ -1,7 +1,7 @@
 /** `GET /v1/records?partition=all`: all partitions of a topic in one answer. */
 import { asWholeNumber, invalid, quote } from "../api/index.ts";
 import { offsetOutOfRange, withFields } from "../base/index.ts";
-import { inPartition, isBehind } from "../service/index.ts";
+import { endOfRead, inPartition, isBehind } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag } from "./exchange.ts";
@@ -49,11 +49,13 @@ export async function consumeTopic(
     if (minOffset === undefined || !isBehind(log, withFields(topic, { minOffset }))) continue;
     await context.tails.of(log).waitFor(minOffset, exchange.signal);
   }
-  const offsets = await offsetsAt(partitions, resumeAt ?? start, exchange.signal);
+  const endOf = (log: PartitionReader): number =>
+    endOfRead(log, withFields(topic, { minOffset: minOffsets[log.partition] }));
+  const offsets = await offsetsAt(partitions, resumeAt ?? start, endOf, exchange.signal);
   let maxRecords = limit;
   // For a client that resumes, the end of the log at its first request is unknown.
   if (limit > 0 && resumeAt !== undefined && start !== "end") {
-    const first = await offsetsAt(partitions, start, exchange.signal);
+    const first = await offsetsAt(partitions, start, endOf, exchange.signal);
     for (const [at, offset] of offsets.entries()) {
       maxRecords -= Math.max(0, offset - (first[at] as number));
     }
@@ -62,8 +64,7 @@ export async function consumeTopic(
       return;
     }
   }
-  const ahead = (log: PartitionReader): number =>
-    log.highWatermark - (offsets[log.partition] as number);
+  const ahead = (log: PartitionReader): number => endOf(log) - (offsets[log.partition] as number);
   const hasRecords = (): boolean => partitions.some((log) => ahead(log) > 0);
   if (!follow && (!hasRecords() || partitions.some((log) => ahead(log) < 0))) {
     await context.topics.readBarrier(exchange.signal);
@@ -86,7 +87,8 @@ export async function consumeTopic(
   const stream = new RecordStream(exchange, kind, context.limits, (closed) => {
     context.streams.delete(closed);
   });
-  stream.followTopic(context.tails, { partitions, offsets, follow, maxRecords }, hasIds);
+  const endOffsets = follow ? undefined : partitions.map(endOf);
+  stream.followTopic(context.tails, { partitions, offsets, endOffsets, maxRecords }, hasIds);
   if (hasIds && resumeAt === undefined && start === "end") stream.tellPlace(offsets.join("."));
   stream.endsWith(LAST_OF_ALL);
   context.streams.add(stream);
@@ -131,10 +133,11 @@ function split(text: string, name: string): string[] {
 async function offsetsAt(
   partitions: readonly PartitionReader[],
   start: Start,
+  endOf: (log: PartitionReader) => number,
   signal: AbortSignal,
 ): Promise<number[]> {
   if (isOffsets(start)) return partitions.map((log) => start[log.partition] ?? log.lowestOffset);
   const offsets: number[] = [];
-  for (const log of partitions) offsets.push(await offsetAt(log, start, signal));
+  for (const log of partitions) offsets.push(await offsetAt(log, start, endOf(log), signal));
   return offsets;
 }

@@ -1,6 +1,6 @@
 import { asWholeNumber, invalid } from "../api/index.ts";
 import { offsetOutOfRange, withFields } from "../base/index.ts";
-import { isBehind } from "../service/index.ts";
+import { endOfRead, isBehind } from "../service/index.ts";
 import type { PartitionReader, PartitionTails } from "../service/index.ts";
 import { consumeTopic } from "./consume-topic.ts";
 import type { GatewayContext } from "./context.ts";
@@ -47,13 +47,14 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
   const { log } = tails;
   const resumeAt = readLastEventId(lastEventId);
   const minOffset = readMinOffset(query);
-  if (minOffset !== undefined && isBehind(log, withFields(readTopic(query), { minOffset }))) {
+  const freshness = withFields(readTopic(query), { minOffset });
+  if (minOffset !== undefined && isBehind(log, freshness)) {
     await tails.waitFor(minOffset, exchange.signal);
   }
   // For a client that resumes, the end of the log at its first request is unknown.
   const isFromEnd = query.get("from") === "end";
   const needsStart = resumeAt === undefined || (limit > 0 && !isFromEnd);
-  const start = needsStart ? await readStart(log, query, exchange) : 0;
+  const start = needsStart ? await readStart(log, query, endOfRead(log, freshness), exchange) : 0;
   const offset = resumeAt ?? start;
   const left = needsStart && limit > 0 ? Math.min(limit, start + limit - offset) : limit;
   if (limit > 0 && left <= 0) {
@@ -61,12 +62,13 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
     exchange.empty(204);
     return;
   }
-  const maxRecords = follow ? left : await countUntilEnd(tails, offset, left, exchange);
+  if (!follow) await checkNotBeyondEnd(tails, offset, exchange);
+  const endOffset = follow ? Infinity : endOfRead(log, freshness);
   if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
   if (exchange.response.destroyed) return;
   exchange.throwIfRevoked();
 
-  if (method === "HEAD" || (maxRecords === 0 && !follow)) {
+  if (method === "HEAD" || offset >= endOffset) {
     exchange.startStream(STREAM_TYPES[kind]);
     exchange.response.end();
     return;
@@ -74,9 +76,10 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
   const stream = new RecordStream(exchange, kind, context.limits, (closed) => {
     context.streams.delete(closed);
   });
-  stream.follow(tails, { offset, maxRecords, endOffset: follow ? undefined : log.highWatermark });
+  stream.follow(tails, { offset, maxRecords: left, endOffset });
   if (resumeAt === undefined && isFromEnd) stream.tellPlace(String(offset - 1));
-  if (isFromEnd && maxRecords === left) stream.endsWith(LAST_OF_ALL);
+  if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset)))
+    stream.endsWith(LAST_OF_ALL);
   context.streams.add(stream);
   exchange.follows(stream);
   exchange.startStream(STREAM_TYPES[kind]);
@@ -106,23 +109,23 @@ function readLastEventId(header: string | string[] | undefined): number | undefi
   return asWholeNumber(header, "Last-Event-ID", Number.MAX_SAFE_INTEGER - 1) + 1;
 }
 
-async function readStart(log: PartitionReader, query: Query, exchange: Exchange): Promise<number> {
-  const { name, text } = startIn(query);
-  if (name === "offset") return asWholeNumber(text, name);
-  return offsetAt(log, readPosition(text, name), exchange.signal);
-}
-
-/**
- * The number of committed records from `offset` on, up to the limit. Throws if the offset is beyond
- * the end.
- */
-async function countUntilEnd(
-  { log, all }: PartitionTails,
-  offset: number,
-  limit: number,
+async function readStart(
+  log: PartitionReader,
+  query: Query,
+  end: number,
   exchange: Exchange,
 ): Promise<number> {
-  if (offset >= log.highWatermark) await all.topics.readBarrier(exchange.signal);
+  const { name, text } = startIn(query);
+  if (name === "offset") return asWholeNumber(text, name);
+  return offsetAt(log, readPosition(text, name), end, exchange.signal);
+}
+
+/** Catches up if there is nothing to read: this server may be behind. */
+async function checkNotBeyondEnd(
+  { log, all }: PartitionTails,
+  offset: number,
+  exchange: Exchange,
+): Promise<void> {
+  if (offset >= log.stableOffset) await all.topics.readBarrier(exchange.signal);
   if (offset > log.highWatermark) throw offsetOutOfRange(offset, log);
-  return Math.min(limit || Infinity, Math.max(0, log.highWatermark - offset));
 }

@@ -1,7 +1,7 @@
 /** Routes for operators and clients: the servers, status, permissions, offsets, health and metrics. */
 import { asWholeNumber } from "../api/index.ts";
 import { ProglogError, topicEpochOf, withFields } from "../base/index.ts";
-import { offsetsSince, permissionsOf, serversFrom } from "../service/index.ts";
+import { offsetsOf, offsetsSince, permissionsOf, serversFrom } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
@@ -55,23 +55,24 @@ export function getPermissions({ topics }: GatewayContext, exchange: Exchange): 
 export async function getOffsets(context: GatewayContext, exchange: Exchange): Promise<void> {
   const query = readQuery(exchange.search, ["timestamp_ms", ...TOPIC_PARAMETERS]);
   const timestamp = query.get("timestamp_ms");
-  const offsetsOf = async (log: PartitionReader): Promise<object> => {
-    if (timestamp === undefined) return { lowest: log.lowestOffset, next: log.highWatermark };
+  const jsonOf = async (log: PartitionReader): Promise<object> => {
+    if (timestamp === undefined) return offsetsOf(log);
     const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
-    const { lowest, next, atTimestamp } = await offsetsSince(log, timestampMs, exchange.signal);
-    return { lowest, next, at_timestamp: atTimestamp ?? null };
+    const { lowest, next, stable, atTimestamp } = await offsetsSince(
+      log,
+      timestampMs,
+      exchange.signal,
+    );
+    return { lowest, next, stable, at_timestamp: atTimestamp ?? null };
   };
   if (!namesAllPartitions(query)) {
     const { log } = await tailsIn(context, query, exchange);
-    exchange.json(
-      200,
-      withFields(await offsetsOf(log), { topic_epoch: topicEpochOf(log.topicId) }),
-    );
+    exchange.json(200, withFields(await jsonOf(log), { topic_epoch: topicEpochOf(log.topicId) }));
     return;
   }
   const logs = await partitionsIn(context, query, exchange);
   const partitions: object[] = [];
-  for (const log of logs) partitions.push({ partition: log.partition, ...(await offsetsOf(log)) });
+  for (const log of logs) partitions.push({ partition: log.partition, ...(await jsonOf(log)) });
   const { topicId } = logs[0] as PartitionReader;
   exchange.json(200, { partitions, topic_epoch: topicEpochOf(topicId) });
 }

@@ -33,13 +33,15 @@ export function startIn(query: Query): { readonly name: "offset" | "from"; reado
   return { name: "offset", text: offset };
 }
 
+/** `end` is the end of a read with the same request. */
 export async function offsetAt(
   log: PartitionReader,
   position: Position,
+  end: number,
   signal: AbortSignal,
 ): Promise<number> {
   if (position === "start") return log.lowestOffset;
-  if (position === "end") return log.highWatermark;
+  if (position === "end") return end;
   if (typeof position === "number") return position;
   const { atTimestamp, next } = await offsetsSince(log, position.getTime(), signal);
   return atTimestamp ?? next;

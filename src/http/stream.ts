@@ -114,6 +114,12 @@ export class RecordStream implements TopicSink {
     if (this.#kind === "sse") this.#push(Buffer.from(`id: ${id}\n\n`));
   }
 
+  /** Without this id, a client could not tell that it has reached an end whose offset has no record. */
+  skipped(nextOffset: number): boolean {
+    this.tellPlace(String(nextOffset - 1));
+    return !this.#held;
+  }
+
   /** Sets the id that is sent after the last record. A client that reconnects sends it back. */
   endsWith(id: string): void {
     this.#lastId = id;

@@ -215,9 +215,10 @@ function topicToJson({ name, id, settings, partitions }: TopicInfo): object {
     name,
     id,
     settings,
-    partitions: partitions.map(({ lowest, next, sizeBytes }) => ({
+    partitions: partitions.map(({ lowest, next, stable, sizeBytes }) => ({
       lowest,
       next,
+      stable,
       size_bytes: sizeBytes,
     })),
   };

@@ -156,3 +156,7 @@ export const retentionFailedPasses = 60;
  * another subject has filled the table. They need at most 1 MiB.
  */
 export const topicsReserved = 2_000;
+
+/** The points of 16 bytes in which `RecordCounts` remembers hidden offsets: of a partition, and of all. */
+export const hiddenPointsMax = 1_024;
+export const hiddenPointsTotalMax = 1_000_000;

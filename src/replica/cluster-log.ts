@@ -222,6 +222,10 @@ export class ClusterLog {
     return reader;
   }
 
+  countRecords(of: PartitionId, from: number, to = Infinity): number {
+    return this.#replica.partitions.countRecords(of, from, to);
+  }
+
   get retention(): Replica["retention"] {
     return this.#replica.retention;
   }

@@ -2,7 +2,9 @@ import { decodeConsumeRequest, encodeConsumeResponseAt } from "../api/index.ts";
 import type { ConsumeRequest } from "../api/index.ts";
 import {
   assert,
+  batchBaseOffset,
   batchEndOffset,
+  isGapBatch,
   offsetOutOfRange,
   ProglogError,
   readBatchHeader,
@@ -11,6 +13,7 @@ import {
 } from "../base/index.ts";
 import type { RecordCursor, Span } from "../base/index.ts";
 import { cursorIn } from "../compression/index.ts";
+import * as limits from "./limits.ts";
 import { asPlainRun, inflateRun } from "./tails/inflate.ts";
 import { readLargeRecord } from "./tails/large-read.ts";
 import type { Run } from "./tails/page.ts";
@@ -54,9 +57,10 @@ type Encode<T> = (cursor: RecordCursor, term: number) => T;
 type Turn<T> = (make: () => Promise<T>) => Promise<T>;
 
 /**
- * Reads and encodes one record. Throws `OFFSET_OUT_OF_RANGE`: below the lowest offset at once;
- * at or above the high watermark only after a read barrier, because this server may be behind. `turn`
- * limits only the read itself, so that calls that wait for a record do not block others.
+ * Reads and encodes the first record at or after an offset. Throws `OFFSET_OUT_OF_RANGE`: below the
+ * lowest offset at once; at or above the high watermark only after a read barrier, because this server
+ * may be behind. Waits while an open transaction holds the offset back. `turn` limits only the read
+ * itself, so that calls that wait for a record do not block others.
  */
 export async function readRecord<T>(
   tails: PartitionTails,
@@ -68,10 +72,12 @@ export async function readRecord<T>(
 ): Promise<T> {
   const { log } = tails;
   if (offset >= log.highWatermark) await tails.all.topics.readBarrier(signal());
-  return turn(() => readCommitted(tails, offset, signal, encode, span));
+  if (offset >= log.highWatermark) throw offsetOutOfRange(offset, log);
+  if (offset >= log.stableOffset) await tails.waitFor(offset, signal(), "stableOffset");
+  return turn(() => readStable(tails, offset, signal, encode, span));
 }
 
-async function readCommitted<T>(
+async function readStable<T>(
   source: PartitionTails,
   offset: number,
   signal: () => AbortSignal,
@@ -79,21 +85,23 @@ async function readCommitted<T>(
   span?: Span,
 ): Promise<T> {
   const { log, all } = source;
-  if (offset < log.lowestOffset || offset >= log.highWatermark) {
-    throw offsetOutOfRange(offset, log);
-  }
+  if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
   const cached = log.readCached(offset, 1);
   const plain = cached === undefined ? undefined : asPlainRun(cached);
   const encoded = plain && recordOf(plain, offset, encode);
   source.countRead(1);
   if (encoded !== undefined) return encoded;
-  for (let next = offset; next < log.highWatermark;) {
+  for (let next = offset; next < log.stableOffset;) {
+    // A gap can have many batches.
+    const maxBytes = next === offset ? 1 : limits.readChunkBytes;
     const { found, endOffset, isLarge } = await all.recordReads.run(async () => {
-      const batches = await traced(span, "log.read", () => log.read(next, 1, signal()));
-      const run = await inflateRun(batches.slice(0, 1));
+      const batches = await traced(span, "log.read", () => log.read(next, maxBytes, signal()));
+      const batch = batches.find((each) => !isGapBatch(each)) ?? (batches.at(-1) as Uint8Array);
+      next = Math.max(next, batchBaseOffset(batch));
+      const run = await inflateRun([batch]);
       const { isLarge = false } = run;
       const found = isLarge ? undefined : recordOf(run, next, encode);
-      return { found, endOffset: batchEndOffset(batches[0] as Uint8Array), isLarge };
+      return { found, endOffset: batchEndOffset(batch), isLarge };
     });
     // This may wait long, so it does not hold a place of `recordReads`.
     const range = { offset: next, endOffset };
@@ -107,7 +115,7 @@ async function readCommitted<T>(
 /** The first record at or after an offset; undefined if the rest of its batch has none. */
 function recordOf<T>(run: Run, offset: number, encode: Encode<T>): T | undefined {
   const batch = run.batches[0];
-  assert(batch !== undefined, "a read below the high watermark returns a batch");
+  assert(batch !== undefined, "a read below the stable offset returns a batch");
   const cursor = cursorIn(batch, run.inflated?.get(batch));
   cursor.skipTo(offset);
   if (!cursor.next()) return undefined;

@@ -68,9 +68,23 @@ export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";
 export type { TailOptions, TailSink, TailStream } from "./tails/stream.ts";
 export { type PartitionTails, Tails } from "./tails/tails.ts";
 export { type TopicSink, TopicStream, type TopicStreamOptions } from "./tails/topic-stream.ts";
-export { type Access, findPartition, isBehind, partitionIn, tailsOf, targetOf } from "./targets.ts";
+export {
+  type Access,
+  findPartition,
+  endOfRead,
+  isBehind,
+  partitionIn,
+  tailsOf,
+  targetOf,
+} from "./targets.ts";
 export { NO_TOPIC_ID, TopicIds } from "./topic-ids.ts";
-export { type ListedTopic, offsetsSince, type PartitionReader, type Topics } from "./topics.ts";
+export {
+  type ListedTopic,
+  offsetsOf,
+  offsetsSince,
+  type PartitionReader,
+  type Topics,
+} from "./topics.ts";
 export type { TransactionCall, Transactions } from "./transactions.ts";
 export { createByAppend, findPartitions, inPartition, partitionerOf } from "./whole-topic.ts";
 export { isPoll, WorkCalls } from "./work-calls.ts";

@@ -162,6 +162,7 @@ function describe(topic: ListedTopic, ids: TopicIds): TopicInfo {
     partitions: topic.partitions.map((partition) => ({
       lowest: partition.lowestOffset,
       next: partition.nextOffset,
+      ...(partition.stableOffset < partition.nextOffset && { stable: partition.stableOffset }),
       sizeBytes: Math.max(0, partition.appendedBytes - partition.removedBytes),
     })),
   };

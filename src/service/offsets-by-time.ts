@@ -4,13 +4,16 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
+  BATCH_ATTRIBUTES,
   batchBaseOffset,
   batchEndOffset,
   isCompressed,
+  isGapBatch,
   lacksNewestTime,
   readBatchHeader,
   Semaphore,
 } from "../base/index.ts";
+import type { Isolation } from "../base/index.ts";
 import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "../compression/index.ts";
 import type { PartitionReader } from "./topics.ts";
 import * as limits from "./limits.ts";
@@ -31,22 +34,25 @@ export const SEARCH_MEMORY_BYTES: number = limits.batchBytesMax + limits.smallIn
  * A record's time is before its append, unless the producer's clock is ahead. So the search skips
  * records that were appended `limits.kafkaClockAheadMs` before the time, unless they are few. After
  * `limits.kafkaSearchBytesMax` it answers the offset that it has reached: consumers may read too much.
+ * With `uncommitted`, it also finds the records of open and aborted transactions.
  */
 export async function firstAtTime(
   log: PartitionReader,
   timestamp: number,
   signal?: AbortSignal,
+  isolation?: Isolation,
 ): Promise<TimedOffset | undefined> {
-  const end = log.highWatermark;
+  const end = endOf(log, isolation);
   const found: TimedOffset[] = [];
-  const search = new Search(log, signal, {
+  const search = new Search(log, signal, isolation, {
     wantedFrom: () => timestamp,
     take: (record) => {
       found.push(record);
       return true;
     },
   });
-  const start = (await log.offsetAtTime(timestamp - limits.kafkaClockAheadMs, signal)) ?? end;
+  const appended = await log.offsetAtTime(timestamp - limits.kafkaClockAheadMs, signal);
+  const start = Math.min(appended ?? end, end);
   let next = log.lowestOffset;
   if (start - next <= limits.searchLookBackRecordsMax) {
     next = await search.walk(next, start, limits.searchThoroughBytes);
@@ -63,10 +69,11 @@ export async function firstAtTime(
 export async function newestRecord(
   log: PartitionReader,
   signal?: AbortSignal,
+  isolation?: Isolation,
 ): Promise<TimedOffset | undefined> {
   let newest: TimedOffset | undefined;
   const wantedFrom = (): number => newest?.timestamp ?? 0;
-  const search = new Search(log, signal, {
+  const search = new Search(log, signal, isolation, {
     wantedFrom,
     take: (record) => {
       const isTie = record.timestamp === newest?.timestamp && record.offset > newest.offset;
@@ -74,7 +81,7 @@ export async function newestRecord(
       return false;
     },
   });
-  let end = log.highWatermark;
+  let end = endOf(log, isolation);
   for (let count = 1; end > log.lowestOffset; count *= 2) {
     await search.walk(end - count, end, limits.kafkaSearchBytesMax);
     end = Math.min(end - count, search.firstOffset);
@@ -84,6 +91,10 @@ export async function newestRecord(
     if (start === undefined || start >= end) break;
   }
   return newest;
+}
+
+function endOf(log: PartitionReader, isolation: Isolation | undefined): number {
+  return isolation === "uncommitted" ? log.highWatermark : log.stableOffset;
 }
 
 interface Visitor {
@@ -103,9 +114,16 @@ class Search {
   firstOffset = Infinity;
   readonly #log: PartitionReader;
   readonly #signal: AbortSignal | undefined;
+  readonly #isolation: Isolation | undefined;
   readonly #visitor: Visitor;
 
-  constructor(log: PartitionReader, signal: AbortSignal | undefined, visitor: Visitor) {
+  constructor(
+    log: PartitionReader,
+    signal: AbortSignal | undefined,
+    isolation: Isolation | undefined,
+    visitor: Visitor,
+  ) {
+    this.#isolation = isolation;
     this.#log = log;
     this.#signal = signal;
     this.#visitor = visitor;
@@ -115,12 +133,15 @@ class Search {
   async walk(from: number, to: number, bytesMax: number): Promise<number> {
     let next = from;
     while ((next = Math.max(next, this.#log.lowestOffset)) < to) {
-      for (const batch of await this.#read(next)) {
+      const batches = await this.#read(next);
+      for (const batch of batches) {
         if (next >= to || this.spentBytes >= bytesMax) return next;
         this.firstOffset = Math.min(this.firstOffset, batchBaseOffset(batch));
         if (await this.#visit(batch)) return next;
         next = batchEndOffset(batch);
       }
+      // A gap batch does not tell how much was read for it.
+      if (batches.some(isGapBatch)) this.spentBytes += limits.kafkaSearchStepBytes;
       if (next < to) await nextTurn();
     }
     return next;
@@ -129,7 +150,12 @@ class Search {
   /** No batches if retention has deleted the offset meanwhile. */
   async #read(offset: number): Promise<readonly Uint8Array[]> {
     try {
-      return await this.#log.read(offset, limits.kafkaSearchStepBytes, this.#signal);
+      return await this.#log.read(
+        offset,
+        limits.kafkaSearchStepBytes,
+        this.#signal,
+        this.#isolation,
+      );
     } catch (error) {
       if (offset < this.#log.lowestOffset) return [];
       throw error;
@@ -146,7 +172,8 @@ class Search {
     const mayHave = header.maxTimestamp >= wantedFrom || lacksNewestTime(header);
     const isThorough = this.spentBytes < limits.searchThoroughBytes;
     this.spentBytes += batch.length;
-    if (!mayHave && !isThorough) return false;
+    const isMarker = (header.attributes & BATCH_ATTRIBUTES.control) !== 0;
+    if (isMarker || header.recordCount === 0 || (!mayHave && !isThorough)) return false;
     const isDone = isCompressed(batch)
       ? await this.#visitCompressed(batch, mayHave)
       : await this.#visitRecords(batch, undefined);

@@ -75,13 +75,29 @@ function epochFits(
 }
 
 /** Whether this server does not have the record yet that a request waits for. */
-export function isBehind(
-  { highWatermark, topicId }: PartitionReader,
-  { minOffset, topicEpochMin }: RequestedTopic & { readonly minOffset: number | undefined },
-): boolean {
+export function isBehind(log: PartitionReader, request: Freshness): boolean {
+  return neededEnd(log, request) > log.highWatermark;
+}
+
+/**
+ * Where a read ends that does not follow the log: before the first open transaction, unless the request
+ * needs records behind that, for which it then waits.
+ */
+export function endOfRead(log: PartitionReader, request: Freshness): number {
+  if (request.linearizable === true) return log.highWatermark;
+  return Math.max(log.stableOffset, neededEnd(log, request));
+}
+
+/** What a request must see. */
+export interface Freshness extends RequestedTopic {
+  readonly minOffset: number | undefined;
+  readonly linearizable?: boolean | undefined;
+}
+
+function neededEnd({ topicId }: PartitionReader, { minOffset, topicEpochMin }: Freshness): number {
   // The offset is that of an earlier topic with this name.
-  if (topicEpochMin !== undefined && topicEpochMin < topicId) return false;
-  return minOffset !== undefined && minOffset >= highWatermark;
+  if (topicEpochMin !== undefined && topicEpochMin < topicId) return 0;
+  return minOffset === undefined ? 0 : minOffset + 1;
 }
 
 async function findTails(

@@ -1,4 +1,5 @@
 import type { Offsets, RetentionSettings } from "../api/index.ts";
+import { withFields } from "../base/index.ts";
 import type {
   AppendAnswer,
   AppendedBatch,
@@ -30,6 +31,16 @@ export interface Topics {
 
   /** The same object as long as the topic exists, so that its readers can share their work. */
   partition(of: TopicPartition): PartitionReader | undefined;
+
+  /**
+   * The records of a partition from an offset up to `to` or the stable offset, without markers and
+   * aborted records. It answers from memory, and so estimates where old transactions are.
+   */
+  countRecords(
+    of: Pick<PartitionReader, "topicId" | "partition">,
+    from: number,
+    to?: number,
+  ): number;
 
   /**
    * Appends one record; resolves when it is committed. Rejects with `notAppended` if the record was
@@ -167,8 +178,15 @@ export interface PartitionReader extends TopicPartition {
   isErased(offset: number): boolean;
 }
 
+/** The lowest and the next offset, and the stable one if it is below the next. */
+export function offsetsOf(log: PartitionReader, next: number = log.highWatermark): Offsets {
+  const { lowestOffset: lowest, stableOffset: stable } = log;
+  const atTimestamp = undefined;
+  return stable < next ? { lowest, next, atTimestamp, stable } : { lowest, next, atTimestamp };
+}
+
 /**
- * The lowest and the next offset, and the first one appended at or after a time. If there is none,
+ * The same, and the first offset appended at or after a time. If there is none,
  * `next` is the end of the log before the search: records appended during the search are also newer
  * than the time, and a client that continues from `next` must get them.
  */
@@ -180,5 +198,5 @@ export async function offsetsSince(
   const end = log.highWatermark;
   const atTimestamp = await log.offsetAtTime(timestampMs, signal);
   const next = atTimestamp === undefined ? end : log.highWatermark;
-  return { lowest: log.lowestOffset, next, atTimestamp };
+  return withFields(offsetsOf(log, next), { atTimestamp });
 }

@@ -108,6 +108,10 @@ export class MemoryCommitLog implements Topics {
     return topic === DEFAULT.name && partition === 0 ? this.reader : undefined;
   }
 
+  countRecords(_of: unknown, from: number, to = Infinity): number {
+    return Math.max(0, Math.min(to, this.#nextOffset) - from);
+  }
+
   appendAll(): Promise<never> {
     return Promise.reject(new ProglogError("UNKNOWN_LOG", "this log has no topics"));
   }

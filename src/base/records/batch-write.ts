@@ -186,6 +186,22 @@ export function replaceRecords(
   return bytes;
 }
 
+/**
+ * A copy of a stored batch that another log accepts: without its producer, its transaction and the
+ * mark of erased records.
+ */
+export function portableBatch(batch: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(batch);
+  const view = new DataView(bytes.buffer);
+  const { transactional, erased } = BATCH_ATTRIBUTES;
+  view.setInt16(21, view.getInt16(21) & ~(transactional | erased));
+  setInt64(view, 43, NO_STAMP.id);
+  view.setInt16(51, NO_STAMP.epoch);
+  view.setInt32(53, NO_STAMP.sequence);
+  view.setUint32(17, crc32c(bytes, BATCH_CRC_START));
+  return bytes;
+}
+
 export interface EncodeBatchOptions extends FinishOptions {
   /** The timestamp of records without one. */
   readonly nowMs: number;

@@ -35,6 +35,8 @@ import {
 } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { consumeGroup } from "../consume-group.ts";
+import { startOfLast } from "../last-records.ts";
+import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
 import { printerOf, RECORD_FORMATS } from "../output/record-printer.ts";
 import type { RecordFormat } from "../output/record-printer.ts";
@@ -207,10 +209,18 @@ async function consume(
           ? source.records()
           : matches(context, client, source, options, reading);
       const chosen = typeof partition === "number" ? partition : 0;
-      for await (const record of records) {
-        print(record, record.partition ?? chosen);
-        if (out.isFull) await out.flush();
+      const waits = consistency === "linearizable" && options.search === undefined;
+      const tell = (text: string): Promise<void> => noticeOfOpen(context, source.log, text);
+      const timer = waits ? setTimeout(() => void tell(WAITS), limits.heldNoticeMs) : undefined;
+      try {
+        for await (const record of records) {
+          print(record, record.partition ?? chosen);
+          if (out.isFull) await out.flush();
+        }
+      } finally {
+        clearTimeout(timer);
       }
+      if (options.search !== undefined && !follow) await tell("the search has ended before it");
     } catch (error) {
       throw consistency === "stale" ? error : await explained(client, error, signal);
     }
@@ -244,8 +254,7 @@ async function onePartition(
     records: () => log.records({ ...reading, from: start }),
   });
   if (last === undefined) return at(from);
-  const { lowest, next } = await log.offsets({ consistency, signal });
-  return at(Math.max(lowest, next - last));
+  return at(await startOfLast(log, await log.offsets({ consistency, signal }), last, signal));
 }
 
 async function wholeTopic(
@@ -262,10 +271,14 @@ async function wholeTopic(
   });
   if (last === undefined && typeof from !== "number") return at(from);
   const { consistency, signal } = reading;
-  const offsets = (await log.offsets({ consistency, signal })).map(({ lowest, next }) =>
-    typeof from === "number" ? from : Math.max(lowest, next - (last ?? 0)),
-  );
-  return at(offsets);
+  const starts: number[] = [];
+  for (const [partition, offsets] of (await log.offsets({ consistency, signal })).entries()) {
+    const one = client.topic(name, { partition });
+    starts.push(
+      typeof from === "number" ? from : await startOfLast(one, offsets, last ?? 0, signal),
+    );
+  }
+  return at(starts);
 }
 
 async function* matches(
@@ -290,6 +303,17 @@ async function* matches(
       const range = { from: offset, limit: 1, signal: reading.signal };
       for await (const record of client.topic(topic, { partition }).records(range)) yield record;
     }
+  }
+}
+
+const WAITS = "waiting for its end. --stale prints only the records before it";
+
+async function noticeOfOpen(context: Context, log: Source["log"], result: string): Promise<void> {
+  if (log.name === DEFAULT_TOPIC) return;
+  // The read reports errors of the server.
+  const offsets = await log.offsets({ signal: context.signal }).catch(() => []);
+  if ([offsets].flat().some(({ stable }) => stable !== undefined)) {
+    notice(context, `${log.name} has an open transaction: ${result}`);
   }
 }
 

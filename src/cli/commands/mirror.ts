@@ -123,14 +123,14 @@ async function mirrorPartition(
     options.name ?? producerNameOf({ topic, partition }),
   );
   await using lag = new Lag(terminal.progress(), async () => {
-    const { next } = await source.offsets({ signal });
-    return `at offset ${copy.next}, ${Math.max(0, next - copy.next)} behind`;
+    const { next, stable = next } = await source.offsets({ signal });
+    return `at offset ${copy.next}, ${Math.max(0, stable - copy.next)} behind`;
   });
   lag.start();
   const onStart = (from: number): void => {
     if (!json) terminal.say(`mirroring from offset ${from}`);
   };
-  await copy.copy({ follow: !untilEnd, signal, onStart });
+  await copy.copy({ follow: !untilEnd, isComplete: untilEnd, signal, onStart });
   return copy;
 }
 

@@ -1,20 +1,34 @@
 import { createHash } from "node:crypto";
-import { DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
+import {
+  batchBaseOffset,
+  batchEndOffset,
+  batchHasGaps,
+  checkBatchChecksum,
+  DEFAULT_TOPIC,
+  gapBatch,
+  portableBatch,
+  ProglogError,
+  readBatchHeader,
+} from "../../base/index.ts";
 import type { TopicPartition } from "../../base/index.ts";
-import type { Producer } from "../../client/index.ts";
+import type { Producer, RecordsOptions } from "../../client/index.ts";
+import { openBatch } from "../../compression/index.ts";
 import { oversizedBatch, toAppend } from "../copied-record.ts";
 import * as limits from "../limits.ts";
+import { Pieces } from "./pieces.ts";
 import { startOf } from "./resume.ts";
 import type { PartitionPair } from "./resume.ts";
 
 export interface CopyOptions {
   /** Wait for new records until the signal is aborted. */
   readonly follow: boolean;
+  /** Copy all records that are acknowledged now, also if that means waiting for an open transaction. */
+  readonly isComplete: boolean;
   readonly signal: AbortSignal;
   readonly onStart?: ((from: number) => void) | undefined;
 }
 
-/** Copies one partition. Each record is appended at its own offset, or not at all. */
+/** Copies one partition. Each record is appended at its own offset, or not at all. Gaps are stored as gap batches. */
 export class PartitionMirror {
   readonly pair: PartitionPair;
   readonly #producerName: string;
@@ -22,6 +36,7 @@ export class PartitionMirror {
   from: number | undefined;
   /** The source's offset below which all records are durable in the mirror. */
   next = 0;
+  #gapOffsets = 0;
 
   constructor(pair: PartitionPair, producerName: string) {
     this.pair = pair;
@@ -29,11 +44,11 @@ export class PartitionMirror {
   }
 
   get copied(): number {
-    return this.next - (this.from ?? this.next);
+    return this.next - (this.from ?? this.next) - this.#gapOffsets;
   }
 
   /** Continues at the end of the mirror, and leaves nothing open. An abort ends it without an error, once it has started. */
-  async copy({ follow, signal, onStart }: CopyOptions): Promise<void> {
+  async copy({ follow, isComplete, signal, onStart }: CopyOptions): Promise<void> {
     const producer = this.pair.target.producer({ name: this.#producerName });
     // A failed append ends the read at once: the next record of the source may come much later.
     const stop = new AbortController();
@@ -46,7 +61,8 @@ export class PartitionMirror {
       this.from ??= this.next;
       producer.expectOffset(this.next - this.pair.shift);
       onStart?.(this.next);
-      await this.#send(producer, follow, stop).catch((error: unknown) => {
+      const consistency = isComplete ? "linearizable" : "stale";
+      await this.#send(producer, { follow, consistency }, stop).catch((error: unknown) => {
         // If a failed append has cancelled the read, closing the producer reports it.
         if (!stop.signal.aborted || ProglogError.from(error).code !== "CANCELLED") explained(error);
       });
@@ -56,43 +72,66 @@ export class PartitionMirror {
     }
   }
 
-  async #send(producer: Producer, follow: boolean, stop: AbortController): Promise<void> {
+  async #send(producer: Producer, options: RecordsOptions, stop: AbortController): Promise<void> {
     const { source, target, shift } = this.pair;
-    const { signal } = stop;
-    const consistency = follow ? "stale" : "linearizable";
-    // Only the end shows offsets without a record after the last one.
-    const end = follow ? 0 : (await source.offsets({ consistency, signal })).next;
-    let expected = this.next;
-    for await (const record of source.records({ from: expected, follow, signal, consistency })) {
-      const { offset } = record;
-      if (offset > expected) throw gapAt(expected);
-      expected = offset + 1;
-      const copied = toAppend(record);
-      const batch = oversizedBatch(copied, `the record at offset ${offset}`);
-      if (batch === undefined) {
-        const sent = producer.trySend(copied) ?? (await producer.send(copied));
-        sent.ack.then(
-          () => (this.next = offset + 1),
-          () => stop.abort(),
-        );
-        continue;
-      }
-      // A producer rejects such a record. The expected offset keeps it from being copied twice.
+    const pieces = new Pieces(target, stop.signal);
+    // The offset after everything that the producer or `pieces` has got.
+    let taken = this.next;
+    const flushPieces = async (): Promise<void> => {
+      if (pieces.isEmpty) return;
       await producer.flush();
-      await target.produceBatch(batch, offset - shift, signal);
-      this.next = offset + 1;
-      producer.expectOffset(this.next - shift);
+      this.#gapOffsets += await pieces.append(taken - shift);
+      this.next = taken;
+      producer.expectOffset(taken - shift);
+    };
+    const addPiece = async (batch: Uint8Array): Promise<void> => {
+      if (!pieces.fits(batch)) await flushPieces();
+      taken += pieces.add(batch);
+    };
+    const addGapTo = async (end: number): Promise<void> => {
+      while (taken < end)
+        await addPiece(gapBatch(0, Math.min(end - taken, limits.batchRecordsMax)));
+    };
+    for await (const batches of source.batches({ ...options, from: taken, signal: stop.signal })) {
+      // Otherwise, each transaction would cost two round trips.
+      const hasGaps = batches.some(batchHasGaps);
+      for (const batch of batches) {
+        checkBatchChecksum(batch, readBatchHeader(batch));
+        if (hasGaps && isPiece(batch, taken)) {
+          await addPiece(portableBatch(batch));
+          continue;
+        }
+        const cursor = await openBatch(batch);
+        cursor.skipTo(taken);
+        while (cursor.next()) {
+          const { offset } = cursor;
+          if (offset > taken) await addGapTo(offset);
+          const record = toAppend(cursor.record());
+          // A producer rejects such a record.
+          const oversized = oversizedBatch(record, `the record at offset ${offset}`);
+          if (oversized !== undefined) {
+            await addPiece(oversized);
+            continue;
+          }
+          if (!pieces.isEmpty) await flushPieces();
+          const sent = producer.trySend(record) ?? (await producer.send(record));
+          taken = offset + 1;
+          sent.ack.then(
+            () => (this.next = Math.max(this.next, offset + 1)),
+            () => stop.abort(),
+          );
+        }
+        await addGapTo(batchEndOffset(batch));
+      }
+      await flushPieces();
     }
-    if (expected < end) throw gapAt(expected);
   }
 }
 
-/** A producer gives records consecutive offsets, so all later ones would be misplaced. */
-function gapAt(offset: number): ProglogError {
-  return new ProglogError(
-    "OFFSET_MISMATCH",
-    `the log has no record at offset ${offset}, and mirror cannot copy a gap: log export and log import copy the records to new offsets`,
-  );
+/** Whether a batch can be copied as a whole. */
+function isPiece(batch: Uint8Array, from: number): boolean {
+  const isSmall = batch.length <= limits.mirrorPiecesBytesMax;
+  return isSmall && !batchHasGaps(batch) && batchBaseOffset(batch) === from;
 }
 
 /** Each partition has its own name, because a producer ends the earlier one of its name. */

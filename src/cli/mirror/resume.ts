@@ -55,8 +55,9 @@ async function checkLastCopy(
     readIfThere(source, offset + shift, signal),
     readIfThere(target, offset, signal),
   ]);
-  if (original === undefined || copy === undefined || isErased(original)) return;
-  if (hasSameContent(copy, original)) {
+  if (original === undefined || copy === undefined) return;
+  if (original === null ? copy === null : isErased(original)) return;
+  if (original !== null && copy !== null && hasSameContent(copy, original)) {
     const { timestampMs = copy.timestampMs } = toAppend<RecordInput>(original);
     if (timestampMs === copy.timestampMs || (await hasAppendTime(target, offset, signal))) return;
   }
@@ -65,16 +66,20 @@ async function checkLastCopy(
   throw new ProglogError("OFFSET_MISMATCH", `${message}: the target is not a mirror of this log`);
 }
 
-/** Undefined if the record was deleted by retention or is damaged. Mirroring continues without the comparison. */
+/**
+ * Null for a gap. Undefined if the record was deleted by retention or is damaged: mirroring continues without the
+ * comparison.
+ */
 async function readIfThere(
   client: Topic,
   offset: number,
   signal: AbortSignal,
-): Promise<LogRecord | undefined> {
+): Promise<LogRecord | null | undefined> {
   try {
     // `minOffset` waits for a server that is behind.
     const records = client.records({ from: offset, limit: 1, minOffset: offset, signal });
-    for await (const record of records) return record;
+    for await (const record of records) return record.offset === offset ? record : null;
+    return null;
   } catch (error) {
     const { code } = ProglogError.from(error);
     if (code !== "OFFSET_OUT_OF_RANGE" && code !== "DATA_LOSS") throw error;

@@ -1,7 +1,7 @@
 import { setMaxListeners } from "node:events";
 import { setTimeout as pause } from "node:timers/promises";
 import { ProglogError } from "../../base/index.ts";
-import type { TopicInfo } from "../../base/index.ts";
+import type { PartitionInfo, TopicInfo } from "../../base/index.ts";
 import type { Client } from "../../client/index.ts";
 import * as limits from "../limits.ts";
 import { counted } from "../output/counted.ts";
@@ -80,10 +80,10 @@ export class TopicMirror {
   /** The records that the source has and the mirror lacks. */
   async behind(): Promise<number> {
     const { partitions } = await this.#describe();
-    return partitions.reduce((sum, { next }, partition) => {
+    return partitions.reduce((sum, each, partition) => {
       const mirror = this.partitions[partition];
       const copied = mirror?.from === undefined ? this.#startAt(partition) : mirror.next;
-      return sum + Math.max(0, next - copied);
+      return sum + Math.max(0, readableEnd(each) - copied);
     }, 0);
   }
 
@@ -219,7 +219,7 @@ export class TopicMirror {
   /** The partitions without a stream that have new records, or were not looked at yet. */
   #due({ partitions }: TopicInfo): number[] {
     return this.partitions.flatMap(({ from, next }, partition) => {
-      const isDue = from === undefined || (partitions[partition]?.next ?? 0) > next;
+      const isDue = from === undefined || readableEnd(partitions[partition]) > next;
       return isDue && !this.#hasStream(partition) ? [partition] : [];
     });
   }
@@ -284,9 +284,12 @@ export class TopicMirror {
       if (this.partitions.length === 1 && !json) terminal.say(`mirroring from offset ${from}`);
     };
     const mirror = this.partitions[partition] as PartitionMirror;
-    await mirror.copy({ follow, signal: this.#stop.signal, onStart }).catch((error: unknown) => {
-      throw this.partitions.length === 1 ? error : prefixed(`partition ${partition}`, error);
-    });
+    const isComplete = !this.#options.follow;
+    await mirror
+      .copy({ follow, isComplete, signal: this.#stop.signal, onStart })
+      .catch((error: unknown) => {
+        throw this.partitions.length === 1 ? error : prefixed(`partition ${partition}`, error);
+      });
   }
 
   #mirrorOf(partition: number): PartitionMirror {
@@ -334,6 +337,10 @@ export class TopicMirror {
     if (!this.#stop.signal.aborted || error.code !== "CANCELLED") this.#failure ??= error;
     this.#stop.abort();
   }
+}
+
+function readableEnd(partition: PartitionInfo | undefined): number {
+  return partition?.stable ?? partition?.next ?? 0;
 }
 
 function prefixed(text: string, cause: unknown): ProglogError {

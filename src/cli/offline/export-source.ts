@@ -1,13 +1,13 @@
 /** Where `log export` reads: in the directory of a stopped server, or from a running cluster. */
 import {
-  BATCH_OVERHEAD_BYTES,
-  batchCodec,
   batchEndOffset,
   DEFAULT_TOPIC,
   hasErasedRecords,
+  isGapBatch,
+  isTransactionalBatch,
   offsetOutOfRange,
+  portableBatch,
   ProglogError,
-  replaceRecords,
   unknownTopic,
 } from "../../base/index.ts";
 import type { TopicInfo, TopicPartition } from "../../base/index.ts";
@@ -18,6 +18,7 @@ import { openBatch } from "../../compression/index.ts";
 import { durableRecords } from "../../embedded/index.ts";
 import type { DurableRecords } from "../../embedded/index.ts";
 import type { Topic } from "../../log/index.ts";
+import { notice } from "../output/notice.ts";
 import { writeRecord } from "../output/record-output.ts";
 import type { Context } from "../run.ts";
 import { currentTopic, shapeOf } from "../topic-shape.ts";
@@ -80,10 +81,18 @@ export class DirectorySource implements ExportSource {
 
   async range({ topic, partition }: TopicPartition, position: Position): Promise<PartitionRange> {
     const records = durableRecords(this.#data.log, { topic, partition });
-    const { lowestOffset, highWatermark } = records;
+    const { lowestOffset, stableOffset, highWatermark } = records;
     const from = await offsetOf(records, position);
     if (from > highWatermark) throw offsetOutOfRange(from, { lowestOffset, highWatermark });
-    return { topic, partition, from, end: highWatermark };
+    if (stableOffset < highWatermark && from < highWatermark) {
+      const held = `offsets ${Math.max(from, stableOffset)} to ${highWatermark - 1} of the topic ${topic} are left out, in partition ${partition}`;
+      notice(
+        this.#context,
+        `${held}: a transaction is open. Start the server until it ends, and export again`,
+      );
+      this.isDamaged = true;
+    }
+    return { topic, partition, from, end: stableOffset };
   }
 
   async write(range: PartitionRange): Promise<number> {
@@ -95,9 +104,11 @@ export class DirectorySource implements ExportSource {
       signal.throwIfAborted();
       try {
         for (const batch of await records.readBatches(offset, options)) {
-          if (this.#format === "batches") out.write(toExport(batch));
-          else await writeRecords(this.#context, batch, range.from);
-          count += batchEndOffset(batch) - offset;
+          if (!isGapBatch(batch)) {
+            if (this.#format === "batches") out.write(toExport(batch));
+            else await writeRecords(this.#context, batch, range.from);
+            count += batchEndOffset(batch) - offset;
+          }
           offset = batchEndOffset(batch);
         }
       } catch (caught) {
@@ -136,10 +147,8 @@ export class DirectorySource implements ExportSource {
   }
 }
 
-/** Logs do not accept batches with the mark of erased records. */
 function toExport(batch: Uint8Array): Uint8Array {
-  if (!hasErasedRecords(batch)) return batch;
-  return replaceRecords(batch, batch.subarray(BATCH_OVERHEAD_BYTES), batchCodec(batch));
+  return hasErasedRecords(batch) || isTransactionalBatch(batch) ? portableBatch(batch) : batch;
 }
 
 async function writeRecords({ out }: Context, batch: Uint8Array, from: number): Promise<void> {
@@ -189,12 +198,18 @@ export class ClusterSource implements ExportSource {
     const { signal } = this.#context;
     if (topic !== DEFAULT_TOPIC && !this.#ids.has(topic)) await this.topic(topic);
     const timestampMs = position instanceof Date ? position.getTime() : undefined;
-    const { lowest, next, atTimestamp } = await this.#client
+    const { lowest, next, stable, atTimestamp } = await this.#client
       .topic(topic, { partition })
       .offsets({ consistency: "linearizable", timestampMs, signal });
     const named = position === "start" ? lowest : (atTimestamp ?? next);
     const from = typeof position === "number" ? position : named;
     if (from > next) throw offsetOutOfRange(from, { lowestOffset: lowest, highWatermark: next });
+    if (stable !== undefined && from < next) {
+      notice(
+        this.#context,
+        `the export waits for an open transaction in partition ${partition} of ${topic}`,
+      );
+    }
     return { topic, partition, from, end: next };
   }
 
@@ -204,6 +219,7 @@ export class ClusterSource implements ExportSource {
     const range = { from, limit: end - from, minOffset: end - 1, signal };
     let count = 0;
     for await (const record of this.#client.topic(topic, { partition }).records(range)) {
+      if (record.offset >= end) break;
       out.line(recordToJson(record));
       count += 1;
       if (out.isFull) await out.flush();

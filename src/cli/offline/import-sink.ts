@@ -84,7 +84,7 @@ export class ClusterSink implements ImportSink {
     const { topic, partition, create } = this.#current;
     await this.#producer?.flush();
     const log = this.#client.topic(topic, { partition, create });
-    await log.produceBatch(batch, await endOf(log, this.#signal), this.#signal);
+    await log.produceBatches([batch], await endOf(log, this.#signal), this.#signal);
     this.appended += 1;
   }
 

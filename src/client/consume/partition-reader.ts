@@ -53,17 +53,15 @@ export class PartitionReader implements TopicPartition {
   }
 
   async offsets(options: OffsetsOptions): Promise<Offsets> {
-    const { lowest, next: nextHere, atTimestamp } = await this.offsetsOfOneServer(options);
-    const known = { lowest, next: nextHere, atTimestamp };
-    if (options.consistency !== "linearizable") return known;
-    const next = Math.max(known.next, await this.#linearizableEnd(options));
+    const known = await this.offsetsOfOneServer(options);
+    const isLinearizable = options.consistency === "linearizable";
+    const { next: end, stable } = isLinearizable ? await this.#linearizableEnd(options) : known;
+    const next = Math.max(known.next, end);
     // The server cannot tell the time of records that it does not have: the first of them is the
     // answer.
     const isAsked = options.timestampMs !== undefined && next > known.next;
-    return withFields(known, {
-      next,
-      atTimestamp: known.atTimestamp ?? (isAsked ? known.next : undefined),
-    });
+    const atTimestamp = known.atTimestamp ?? (isAsked ? known.next : undefined);
+    return { lowest: known.lowest, next, atTimestamp, ...(stable !== undefined && { stable }) };
   }
 
   /** The offsets of one server's copy. */
@@ -90,11 +88,10 @@ export class PartitionReader implements TopicPartition {
   /** Converts a position to offsets. Calls the server only if necessary. */
   async resolve(options: RecordsOptions): Promise<ReadRange> {
     checkRecords(options);
-    const { from = "start", follow = false, limit = Infinity } = options;
-    if (typeof from === "number" && follow)
-      return this.#range(options, from, from + limit, undefined);
+    const { from = "start", follow = false } = options;
+    if (typeof from === "number" && follow) return this.#range(options, from, Infinity, undefined);
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
-    const { lowest, next, atTimestamp, topicEpoch } = await this.offsetsOfOneServer(
+    const { lowest, next, stable, atTimestamp, topicEpoch } = await this.offsetsOfOneServer(
       withFields(options, {
         timestampMs,
       }),
@@ -102,28 +99,32 @@ export class PartitionReader implements TopicPartition {
     // The server may not have the records yet that another server acknowledged to this client.
     const own = this.#ownEnd;
     const ownNext = own.topicEpoch === topicEpoch ? own.next : 0;
-    let logEnd = Math.max(next, ownNext, (options.minOffset ?? -1) + 1);
+    // A read ends before an open transaction, unless it needs records behind it.
+    let readEnd = Math.max(stable ?? next, ownNext, (options.minOffset ?? -1) + 1);
+    let logEnd = Math.max(next, readEnd);
     // Records acknowledged to other clients matter only in these two cases, which need a
     // linearizable read.
     const isShort = typeof from === "number" && from > logEnd;
-    if (isShort || options.consistency === "linearizable") {
-      logEnd = Math.max(logEnd, await this.#linearizableEnd(options));
+    const isLinearizable = options.consistency === "linearizable";
+    if (isShort || isLinearizable) {
+      const latest = await this.#linearizableEnd(options);
+      logEnd = Math.max(logEnd, latest.next);
+      readEnd = isLinearizable ? logEnd : Math.max(readEnd, latest.stable ?? latest.next);
     }
     let start: number;
     if (typeof from === "number") start = from;
     else if (from === "start") start = lowest;
-    else if (from === "end") start = logEnd;
+    else if (from === "end") start = readEnd;
     // If the server has no record since then, the first record that it lacks may be the one.
     else start = atTimestamp ?? next;
     if (start > logEnd || start < lowest) {
       throw offsetOutOfRange(start, { lowestOffset: lowest, highWatermark: logEnd });
     }
-    const end = Math.min(start + limit, follow ? Infinity : logEnd);
-    return this.#range(options, start, end, topicEpoch);
+    return this.#range(options, start, follow ? Infinity : readEnd, topicEpoch);
   }
 
-  /** One past the last record that was acknowledged to any client before this call. */
-  async #linearizableEnd({ signal }: CallOptions): Promise<number> {
+  /** `next` is one past the last record that was acknowledged to any client before this call. */
+  async #linearizableEnd({ signal }: CallOptions): Promise<Pick<Offsets, "next" | "stable">> {
     const request = encodeGetOffsetsRequest(
       withFields(this.#target, {
         timestampMs: undefined,
@@ -133,7 +134,7 @@ export class PartitionReader implements TopicPartition {
     const offsets = await reading(() =>
       this.#calls.read("GetOffsets", request, decodeLinearizableOffsets, { signal }),
     );
-    return offsets?.next ?? (await this.#endByError(signal));
+    return offsets ?? { next: await this.#endByError(signal) };
   }
 
   /** The same for a server of version 0.1.0, which has no linearizable `GetOffsets`. */
@@ -158,6 +159,7 @@ export class PartitionReader implements TopicPartition {
       topicEpochMin: own?.topicEpoch,
       from,
       end,
+      limit: options.limit ?? Infinity,
       follow: options.follow ?? false,
       log: this.#target.log,
       partition: this.#target.partition,

@@ -22,6 +22,8 @@ export interface ReadRange extends RequestedTopic {
   readonly from: number;
   /** Infinity: wait for new records at the end of the log. */
   readonly end: number;
+  /** End early, with the batch that has this number of records. */
+  readonly limit?: number;
   /** Continue after the offset that was the end of the log at the start. */
   readonly follow: boolean;
   readonly linearizable: boolean;
@@ -59,13 +61,17 @@ export async function* readBatches(
 ): BatchSource {
   const backoff = new Backoff(retry);
   let next = range.from;
+  let left = range.limit ?? Infinity;
+  // Servers count offsets, so a limit can be passed on only as long as each offset has a record.
+  let hasGaps = false;
   let progressedMs = performance.now();
   // After a deletion, another topic may have the name. Its offsets mean other records.
   let { topicEpoch } = range;
-  while (next < range.end) {
+  while (next < range.end && left > 0) {
     let known = seen.header;
     const offset = known === undefined ? next : next - 1;
-    const maxRecords = Number.isFinite(range.end) ? range.end - offset : 0;
+    const askedEnd: number = hasGaps ? range.end : Math.min(range.end, next + left);
+    const maxRecords = Number.isFinite(askedEnd) ? askedEnd - offset : 0;
     const maxBytes = range.bytesMax === undefined ? 0 : range.bytesMax + (known?.batchLength ?? 0);
     const asked = withFields(range, { topicEpoch, offset, maxRecords, maxBytes });
     const request = encodeConsumeRequest(asked);
@@ -78,7 +84,8 @@ export async function* readBatches(
     const wait = (): void => {
       // At the end of the log there may be no new record for any length of time.
       if (range.follow) return;
-      const message = `${serverOf(call)} has not sent offset ${next} for ${patienceMs} ms`;
+      const cause = topicEpoch === undefined ? "" : ": an open transaction may hold it back";
+      const message = `${serverOf(call)} has not sent offset ${next} for ${patienceMs} ms${cause}`;
       const error = new ProglogError("UNAVAILABLE", message);
       overdue = setTimeout(() => call.destroy(error), patienceMs);
     };
@@ -102,14 +109,18 @@ export async function* readBatches(
         if (last === undefined) continue;
         clearTimeout(overdue);
         backoff.reset();
+        if (left < Infinity) left -= countRecords(batches, next);
         next = batchEndOffset(last);
         seen.header = readBatchHeader(last);
         yield batches;
-        if (next >= range.end) return;
+        if (next >= range.end || left <= 0) return;
         progressedMs = performance.now();
         wait();
       }
-      if (next >= range.end) return;
+      if (next >= askedEnd) {
+        hasGaps = true;
+        continue;
+      }
       if (maxBytes > 0 && hasMessages) {
         // The repeated batch has used up the limit: an erasure can make it larger.
         if (next === nextBefore) seen.header = undefined;
@@ -142,6 +153,16 @@ export async function* readBatches(
  * Errors of a server that no longer has the last batch: it was deleted by retention, or is damaged.
  */
 const GONE: readonly ErrorCode[] = ["OFFSET_OUT_OF_RANGE", "DATA_LOSS"];
+
+/** The records from an offset on. It counts too few if the offset is within a batch with gaps. */
+function countRecords(batches: readonly Uint8Array[], from: number): number {
+  let count = 0;
+  for (const batch of batches) {
+    const { baseOffset, recordCount } = readBatchHeader(batch);
+    count += Math.max(0, recordCount - Math.max(0, from - baseOffset));
+  }
+  return count;
+}
 
 function isSameBatch(one: BatchHeader, other: BatchHeader): boolean {
   const { baseOffset, leaderEpoch, crc } = other;

@@ -44,7 +44,6 @@ export class RecordStream implements AsyncIterableIterator<ReadRecord>, AsyncDis
   readonly #open: (signal: AbortSignal) => MessageSource;
   readonly #signals: Signals;
   readonly #makers: RecordMakers;
-  /** For several partitions. The range of a single one has an end instead. */
   readonly #limit: number;
   /** Aborted by the caller's signals, and by `return`. */
   readonly #stop = new AbortController();

@@ -270,7 +270,9 @@ export class TopicReader {
   #polled({ partitions }: TopicInfo): void {
     this.#reported(partitions.length);
     for (const [at, partition] of this.#partitions.entries()) {
-      partition.knownEnd = Math.max(partition.knownEnd, partitions[at]?.next ?? 0);
+      // A turn that waited for an open transaction would take the stream of another partition.
+      const { next = 0, stable = next } = partitions[at] ?? {};
+      partition.knownEnd = Math.max(partition.knownEnd, stable);
       this.#offer(partition);
     }
   }

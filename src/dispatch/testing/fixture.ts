@@ -27,6 +27,8 @@ export const POLL: Poll = {
 export class ArrayRecords implements SourceRecords {
   /** By offset; undefined for an erased record. */
   keys: (number | undefined)[] = [];
+  /** Those of the offsets without a key that never had a record. */
+  readonly gaps: Set<number> = new Set<number>();
   lowest = 0;
   rangeRecords = 100;
   isInMemory: () => boolean = () => true;
@@ -46,7 +48,10 @@ export class ArrayRecords implements SourceRecords {
     const to = Math.min(this.end, from + this.rangeRecords);
     const all = Array.from({ length: to - from }, (_, at) => from + at);
     const offsets = all.filter((each) => this.exists(each));
-    return { from, to, offsets, keys: offsets.map((each) => this.keys[each] as number) };
+    const keys = offsets.map((each) => this.keys[each] as number);
+    const gapsBelow = (end: number): number =>
+      all.filter((each) => each < end && this.gaps.has(each)).length;
+    return { from, to, offsets, keys, gapsBelow };
   }
 
   recordAt(offset: number): Found | undefined {

@@ -252,6 +252,10 @@ const offsets = {
   properties: {
     lowest: { description: "The lowest offset that can be read.", ...WHOLE },
     next: { description: "One past the highest committed offset.", ...WHOLE },
+    stable: {
+      description: "Where reads wait for an open transaction; absent if there is none.",
+      ...WHOLE,
+    },
     at_timestamp: {
       description: "The first offset appended at or after the given time; null if there is none.",
       type: ["integer", "null"],

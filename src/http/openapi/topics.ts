@@ -17,7 +17,12 @@ const topic = {
       items: {
         type: "object",
         required: ["lowest", "next", "size_bytes"],
-        properties: { lowest: ref("Offset"), next: ref("Offset"), size_bytes: ref("Offset") },
+        properties: {
+          lowest: ref("Offset"),
+          next: ref("Offset"),
+          stable: ref("Offset"),
+          size_bytes: ref("Offset"),
+        },
       },
     },
   },

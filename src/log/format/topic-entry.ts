@@ -82,7 +82,7 @@ export function readPartHead(
   };
 }
 
-const FORMER_BYTES = 4;
+export const FORMER_BYTES = 4;
 
 export function encodeParts(parts: readonly TopicPart[]): Uint8Array {
   const bytesOf = ({ batch }: TopicPart): number =>

@@ -78,6 +78,13 @@ export class Partitions {
     return id instanceof Partition ? this.#log.partition(id) : this.default;
   }
 
+  /** As `RecordCounts.count`; 0 for an unknown partition. */
+  countRecords(id: PartitionId, from: number, to: number): number {
+    if (id.topicId !== DEFAULT_TOPIC_ID)
+      return this.#log.committedTopics.records.count(id, from, to);
+    return Math.max(0, Math.min(to, this.default.highWatermark) - from);
+  }
+
   /** Throws `UNKNOWN_LOG`. */
   find(of: TopicPartition, table: TopicTable = this.#log.committedTopics.table): PartitionRecords {
     return this.recordsOf(findPartition(table, of));

@@ -3,6 +3,7 @@ import type { Entry } from "../../base/index.ts";
 import {
   decodeRemovals,
   decodeTopicChange,
+  FORMER_BYTES,
   hasParts,
   offsetsOf,
   PART_HEAD_BYTES,
@@ -13,6 +14,7 @@ import {
 import type { PartitionId } from "../format/topic-entry.ts";
 import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
+import { RecordCounts } from "./record-counts.ts";
 import { TopicTable } from "./topic-table.ts";
 import type { Partition } from "./topic-table.ts";
 
@@ -46,6 +48,7 @@ export interface BatchCache {
  */
 export class CommittedTopics {
   readonly table: TopicTable = new TopicTable();
+  readonly records: RecordCounts = new RecordCounts(this.table);
   readonly #pending = new Deque<Entry>();
   readonly #watchers = new Map<number, Map<number, Set<() => void>>>();
   /** Watchers of partitions that have changed since the last `tell`. */
@@ -96,9 +99,10 @@ export class CommittedTopics {
       if (next.index > index) break;
       this.#pending.shift();
       if (this.#watchers.size > 0) this.#noteChange(next);
-      this.table.apply(next);
-      if (hasParts(next.type)) this.#noteEmptied(next);
-      else this.#removals += 1;
+      const mayHaveGaps = next.type === ENTRY_TYPE.transaction || hasBareHeader(next);
+      if (mayHaveGaps) this.#applyWithGaps(next);
+      else this.table.apply(next);
+      if (!hasParts(next.type)) this.#removals += 1;
       if (next.type === ENTRY_TYPE.transaction)
         for (const range of abortedIn(next)) this.#cache?.abort(range);
       if (next.type === ENTRY_TYPE.removal && decodeRemovals(next.payload).erasures.length > 0)
@@ -118,6 +122,7 @@ export class CommittedTopics {
     this.#emptied.clear();
     this.#removals += 1;
     this.table.restore(topics);
+    this.records.clear();
     this.#noteErased();
     this.#index = index;
     for (const partitions of this.#watchers.values()) {
@@ -158,9 +163,13 @@ export class CommittedTopics {
     this.#cache?.clear();
   }
 
-  #noteEmptied(entry: Entry): void {
-    if (!hasEmptied(entry)) return;
-    for (const part of partsIn(entry)) {
+  /** Applies an entry that can have markers, gap batches or emptied batches. */
+  #applyWithGaps(entry: Entry): void {
+    const parts = partsIn(entry);
+    this.records.before(parts);
+    this.table.apply(entry);
+    this.records.after(parts);
+    for (const part of parts) {
       if (isEmptiedBatch(part.batch)) this.#emptied.set(keyOf(part), offsetsOf(part.batch).to);
     }
   }
@@ -195,11 +204,13 @@ function keyOf({ topicId, partition }: PartitionId): string {
 }
 
 /** Whether an entry with parts has a batch whose records are removed. */
-function hasEmptied(entry: Entry): boolean {
+function hasBareHeader(entry: Entry): boolean {
+  if (!hasParts(entry.type)) return false;
   const { payload } = entry;
   for (let at = partsStart(entry); at < payload.length;) {
     const { batchBytes } = readPartHead(payload, at);
-    if (batchBytes === BATCH_OVERHEAD_BYTES) return true;
+    // A gap batch is followed by its former size.
+    if (batchBytes <= BATCH_OVERHEAD_BYTES + FORMER_BYTES) return true;
     at += PART_HEAD_BYTES + batchBytes;
   }
   return false;

@@ -1,5 +1,6 @@
 import {
   Arena,
+  batchHasGaps,
   ENTRY_TYPE,
   getU32,
   getU64,
@@ -248,19 +249,19 @@ export class TopicTable implements SideState {
   }
 
   #applyParts(entry: Entry): void {
-    const hasTransactions = !this.transactions.isEmpty;
     for (const part of partsIn(entry)) {
       const row = this.#rowOf(part);
       if (row === undefined) continue;
       const { bytes } = this.#rows;
       const appendedBytes = getU64(bytes, row + ROW.appendedBytes) + formerPartBytes(part);
       const { from, to } = offsetsOf(part.batch);
-      if (!isInternalTopic(this.#byId.get(part.topicId) as Topic) && !isMarkerBatch(part.batch))
+      const isHidden = isMarkerBatch(part.batch) || batchHasGaps(part.batch);
+      if (!isInternalTopic(this.#byId.get(part.topicId) as Topic) && !isHidden)
         this.appliedRecords += to - from;
       putU64(bytes, row + ROW.nextOffset, to);
       putU64(bytes, row + ROW.appendedBytes, appendedBytes);
       putU32(bytes, row + ROW.lastAppendedAt, Math.ceil(entry.appendedAt / 1_000));
-      if (hasTransactions) this.transactions.applyPart(part, entry);
+      if (isHidden || !this.transactions.isEmpty) this.transactions.applyPart(part, entry);
     }
   }
 

@@ -1,4 +1,5 @@
 import {
+  batchHasGaps,
   batchProducerId,
   FieldReader,
   FieldWriter,
@@ -62,7 +63,7 @@ export interface OpenPartition extends PartitionId {
 
 /** The counts of a partition in which transactions have had a batch or a marker. */
 export interface PartitionCounts extends PartitionId {
-  /** The offsets of all markers and aborted records that it has ever had. */
+  /** The offsets of all markers, aborted records and gap batches that it has ever had. */
   readonly hiddenOffsets: number;
   /** The offset after its last record that is neither aborted nor in an open transaction. */
   readonly visibleEnd: number;
@@ -193,7 +194,8 @@ export class TransactionTable {
   applyPart(part: TopicPart, entry: Place): void {
     const { batch } = part;
     const { from, to } = offsetsOf(batch);
-    if (isMarkerBatch(batch)) {
+    // `isGapBatch` would be false after the batch is emptied.
+    if (isMarkerBatch(batch) || batchHasGaps(batch)) {
       this.#countsFrom(part, from).hiddenOffsets += to - from;
       return;
     }

@@ -1,7 +1,7 @@
 /**
  * Searches the records of one partition or of all, for HTTP and gRPC. A request is answered with one
  * page, within limits of bytes and time, and with the range that remains. The server keeps no state
- * between pages, so any server can continue.
+ * between pages, so any server can continue. A search ends at the stable offset, and never waits.
  */
 import { ALL_PARTITIONS, offsetOutOfRange, ProglogError, topicEpochOf } from "../../base/index.ts";
 import type { SearchBound, SearchPage, SearchRequest } from "../../base/index.ts";
@@ -37,7 +37,7 @@ export async function searchRecords(
 ): Promise<SearchPage> {
   const partitions = await partitionsOf(tails, request, signal);
   const isAhead = (log: PartitionReader, at: number): boolean =>
-    [request.from, request.to].some((bound) => (offsetIn(bound, at) ?? 0) > log.highWatermark);
+    [request.from, request.to].some((bound) => (offsetIn(bound, at) ?? 0) > log.stableOffset);
   // The offsets may be from a server that has more records.
   if (partitions.some(isAhead)) await tails.topics.readBarrier(signal);
   return tails.searches.run(subject, async () => {
@@ -99,14 +99,14 @@ async function laneOf(
   signal: AbortSignal,
 ): Promise<Lane> {
   const resolve = async (bound: SearchBound): Promise<number> => {
-    if (bound === "end") return log.highWatermark;
+    if (bound === "end") return log.stableOffset;
     if (!(bound instanceof Date)) return offsetIn(bound, at) ?? log.lowestOffset;
     const { atTimestamp, next } = await offsetsSince(log, bound.getTime(), signal);
     return atTimestamp ?? next;
   };
   const from = await resolve(request.from);
   if (from > log.highWatermark) throw inPartition(offsetOutOfRange(from, log), log.partition);
-  const to = Math.min(await resolve(request.to), log.highWatermark);
+  const to = Math.min(await resolve(request.to), log.stableOffset);
   return new Lane(log, from, Math.max(from, to), request.newestFirst);
 }
 

@@ -60,7 +60,7 @@ const CHUNK_OVERHEAD_BYTES = 128;
 
 export function firstOffset(run: Run): number {
   const first = run.batches[0];
-  assert(first !== undefined, "a read below the high watermark returns a batch");
+  assert(first !== undefined, "a read below the stable offset returns a batch");
   return readBatchHeader(first).baseOffset;
 }
 
@@ -79,7 +79,8 @@ export class RecordPage implements Page {
   #batch = 0;
   #position = -1;
   #term = 0;
-  #chunks: (Buffer | undefined)[] | undefined;
+  /** By offset. A page with gaps can have far more offsets than records. */
+  #chunks: Map<number, Buffer> | undefined;
 
   constructor(format: RecordFormat, run: Run) {
     this.#format = format;
@@ -96,15 +97,14 @@ export class RecordPage implements Page {
   chunkAt(from: number, keep: boolean): Buffer | undefined {
     const offset = this.#recordFrom(from);
     if (offset >= this.endOffset) return undefined;
-    const known = this.#chunks?.[offset - this.startOffset];
+    const known = this.#chunks?.get(offset);
     if (known !== undefined) return known;
     this.#seek(offset);
     assert(this.#cursor.next(), "a batch has as many records as its header says");
     this.#position = this.#recordFrom(offset + 1);
     const chunk = this.#format.encode(this.#cursor, this.#term);
     if (keep) {
-      this.#chunks ??= new Array<undefined>(this.endOffset - this.startOffset);
-      this.#chunks[offset - this.startOffset] = chunk;
+      (this.#chunks ??= new Map()).set(offset, chunk);
       this.bytes += chunk.length + CHUNK_OVERHEAD_BYTES;
     }
     return chunk;
@@ -178,7 +178,7 @@ export class BatchPage implements Page {
     { highWatermark, topicId }: Pick<PartitionReader, "highWatermark" | "topicId">,
   ) {
     const last = batches[batches.length - 1];
-    assert(last !== undefined, "a read below the high watermark returns a batch");
+    assert(last !== undefined, "a read below the stable offset returns a batch");
     this.startOffset = offset;
     this.endOffset = batchEndOffset(last);
     this.#chunk = encodeConsumeBatchResponse(batches, highWatermark, topicId);

@@ -24,7 +24,7 @@ export interface TailHost {
   readonly log: PartitionReader;
   readonly reads: Readonly<Record<TailFormat["kind"], TailReads>>;
   readonly large: LargeBatches;
-  /** The entry has everything that is committed. */
+  /** The entry has everything that can be read. */
   wait(entry: TailEntry): void;
   /** The entry has work to do. */
   ready(entry: TailEntry): void;
@@ -53,6 +53,8 @@ export interface TailSink {
    * `isPartial`: the next chunk continues the same record; only for formats with `encodeInPieces`.
    */
   write(chunk: Buffer, isPartial?: boolean): boolean;
+  /** The stream has passed offsets without a record, up to `nextOffset`. Returns like `write`. */
+  skipped?(nextOffset: number): boolean;
   /** The requested number of records or bytes has been written. */
   end(): void;
   /** The stream ends with an error, such as an offset out of range, data loss, or a shutdown. */
@@ -61,7 +63,7 @@ export interface TailSink {
 
 export interface TailOptions {
   readonly format: TailFormat;
-  /** The first offset. If it is not written yet, the stream waits for it. */
+  /** The first offset. If it cannot be read yet, the stream waits for it. */
   readonly offset: number;
   /**
    * 0: no limit. For batches, this is a number of offsets, which includes those without a record.
@@ -156,7 +158,7 @@ export class TailStream extends TailEntry implements TailReader {
     let page: Page | undefined;
     try {
       while (bytes > 0 && !this.#tails.turnIsOver()) {
-        if (this.#offset >= log.highWatermark) {
+        if (this.#offset >= log.stableOffset) {
           this.#tails.wait(this);
           return;
         }
@@ -174,11 +176,10 @@ export class TailStream extends TailEntry implements TailReader {
           return;
         }
         const { chunk, nextOffset, isPartial } = step;
-        if (chunk === undefined) {
-          // The rest of the page has only offsets without a record.
-          this.#offset = nextOffset;
-          this.#sink.releaseRoom?.();
-          if (this.#endIfDone()) return;
+        const isBeyondEnd = nextOffset > this.#endOffset && this.format.kind === "records";
+        if (chunk === undefined || isBeyondEnd) {
+          // The rest of the page, or of the stream, has only offsets without a record.
+          if (!this.#skipTo(Math.min(nextOffset, this.#endOffset))) return;
           continue;
         }
         bytes -= chunk.length;
@@ -211,6 +212,16 @@ export class TailStream extends TailEntry implements TailReader {
     this.#offset = nextOffset;
     const room = this.#sink.write(chunk, isPartial);
     if (this.#ended || (!isPartial && this.#endIfDone())) return false;
+    if (!room) this.#tails.hold(this);
+    return room;
+  }
+
+  /** Returns like `#deliver`. */
+  #skipTo(nextOffset: number): boolean {
+    this.#offset = nextOffset;
+    this.#sink.releaseRoom?.();
+    const room = this.#sink.skipped?.(nextOffset) ?? true;
+    if (this.#ended || this.#endIfDone()) return false;
     if (!room) this.#tails.hold(this);
     return room;
   }

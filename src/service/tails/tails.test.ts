@@ -198,7 +198,11 @@ for (const cached of [true, false]) {
     tails.follow(follower, { ...records, offset: 0 });
     tails.follow(limited, { ...records, offset: 4, maxRecords: 2 });
     tails.follow(toEnd, { ...records, offset: 0, endOffset: log.highWatermark });
+    const toGap = new Sink();
+    tails.follow(toGap, { ...records, offset: 0, endOffset: 6 });
     await follower.until(left.length);
+    while (!toGap.ended) await settle();
+    assert.deepEqual(toGap.offsets, [2, 3]);
     while (!toEnd.ended || !limited.ended) await settle();
     assert.deepEqual(toEnd.offsets, left);
     assert.deepEqual([limited.ended, limited.offsets], [true, [7, 9]]);

@@ -205,13 +205,13 @@ export class PartitionTails implements TailHost {
     return stream;
   }
 
-  /** Resolves when the record at `offset` can be read. */
-  async waitFor(offset: number, signal?: AbortSignal): Promise<void> {
-    if (offset < this.log.highWatermark) return;
+  /** Resolves when this server has `offset`; with `stableOffset`, when it can also be read. */
+  async waitFor(offset: number, signal?: AbortSignal, end: End = "highWatermark"): Promise<void> {
+    if (offset < this.log[end]) return;
     signal?.throwIfAborted();
     this.#admit();
     await new Promise<void>((resolve, reject) => {
-      this.wait(new OffsetWaiter(this, { offset, signal, resolve, reject }));
+      this.wait(new OffsetWaiter(this, { offset, end, signal, resolve, reject }));
     });
   }
 
@@ -321,8 +321,11 @@ export class ChangeWatch extends TailEntry {
   }
 }
 
+type End = "highWatermark" | "stableOffset";
+
 interface OffsetWait {
   readonly offset: number;
+  readonly end: End;
   readonly signal: AbortSignal | undefined;
   readonly resolve: () => void;
   readonly reject: (error: ProglogError) => void;
@@ -342,7 +345,7 @@ class OffsetWaiter extends TailEntry {
 
   override turn(): void {
     try {
-      if (this.#wait.offset >= this.#tails.log.highWatermark) {
+      if (this.#wait.offset >= this.#tails.log[this.#wait.end]) {
         this.#tails.wait(this);
         return;
       }

@@ -37,7 +37,13 @@ async function slowStream() {
     fail: ({ code }: ProglogError) => (seen.error = code),
     onPartitions: (_: number, bytes: number) => (seen.heldBytes += bytes),
   };
-  const options = { partitions, offsets: [], follow: true, maxRecords: 0, formatOf: () => FORMAT };
+  const options = {
+    partitions,
+    offsets: [],
+    endOffsets: undefined,
+    maxRecords: 0,
+    formatOf: () => FORMAT,
+  };
   const stream = new TopicStream(tails, sink, options);
   await settle();
   return { tails, stream, seen, log, sink, options };
@@ -65,7 +71,7 @@ test("a running stream continues when all places are taken", async () => {
   first.close();
   const offsets = options.partitions.map(() => 1);
   const partitions = options.partitions.map((each): PartitionReader =>
-    Object.defineProperty({ ...each }, "highWatermark", { get: () => log.reader.highWatermark }),
+    Object.defineProperty({ ...each }, "stableOffset", { get: () => log.reader.stableOffset }),
   );
   const stream = new TopicStream(tails, sink, { ...options, partitions, offsets });
   while (tails.count < limits.tailWaitersMax) tails.admit();

@@ -24,10 +24,10 @@ export interface TopicStreamOptions {
   /** The first offset of each. */
   readonly offsets: readonly number[];
   /**
-   * Waits for new records, also in partitions that are added. Otherwise, the stream ends with the
-   * records that are committed now, and there must be some.
+   * The offset of each before which the stream ends; some must be above their first offsets. Without
+   * them, it waits for new records, also in partitions that are added.
    */
-  readonly follow: boolean;
+  readonly endOffsets: readonly number[] | undefined;
   /** Over all partitions; 0: no limit. */
   readonly maxRecords: number;
   readonly formatOf: (partition: PartitionReader) => RecordFormat;
@@ -48,12 +48,14 @@ interface Source {
 export class TopicStream implements ChangeListener {
   readonly #tails: Tails;
   readonly #sink: TopicSink;
-  readonly #follows: boolean;
+  readonly #endOffsets: readonly number[] | undefined;
   readonly #formatOf: TopicStreamOptions["formatOf"];
   readonly #sources: Source[] = [];
   readonly #offsets: number[] = [];
   /** The partitions that have records, in the order of their turns. */
   readonly #queue = new Set<number>();
+  /** The partitions that have not reached their ends. An open transaction can keep them waiting. */
+  #unfinishedCount = 0;
   #turn: { readonly partition: number; readonly stream: TailStream } | undefined;
   #recordsLeft: number;
   /** The turns that are left in this round, and the part of the limit that each of them gets. */
@@ -70,7 +72,7 @@ export class TopicStream implements ChangeListener {
   constructor(tails: Tails, sink: TopicSink, options: TopicStreamOptions) {
     this.#tails = tails;
     this.#sink = sink;
-    this.#follows = options.follow;
+    this.#endOffsets = options.endOffsets;
     this.#formatOf = options.formatOf;
     this.#recordsLeft = options.maxRecords || Infinity;
     try {
@@ -79,7 +81,7 @@ export class TopicStream implements ChangeListener {
       this.#add(options.partitions, options.offsets);
       // The topic may have grown since the caller looked.
       if (this.#follows) this.#addNew();
-      assert(this.#follows || this.#queue.size > 0, "a stream that ends has records");
+      assert(this.#unfinishedCount > 0, "a stream that ends has records");
       this.#next();
     } catch (error) {
       this.close();
@@ -90,6 +92,10 @@ export class TopicStream implements ChangeListener {
   /** The next offset of each partition. During `write`, it is behind the record that is written. */
   get position(): readonly number[] {
     return this.#offsets;
+  }
+
+  get #follows(): boolean {
+    return this.#endOffsets === undefined;
   }
 
   /** The sink has room again. */
@@ -116,7 +122,7 @@ export class TopicStream implements ChangeListener {
 
   onChange(partition: number): void {
     try {
-      this.#addNew();
+      if (this.#follows) this.#addNew();
       if (partition !== this.#turn?.partition) this.#enqueue(partition);
       this.#next();
     } catch (caught) {
@@ -151,9 +157,13 @@ export class TopicStream implements ChangeListener {
     if (this.#follows) this.#takeShare(partitions.length);
     this.#sink.onPartitions(count, partitions.length * PARTITION_BYTES);
     for (const log of partitions) {
-      this.#offsets.push(offsets[log.partition] ?? log.lowestOffset);
-      const endOffset = this.#follows ? Infinity : log.highWatermark;
-      const watch = this.#follows ? this.#tails.of(log).watch(this) : undefined;
+      const offset = offsets[log.partition] ?? log.lowestOffset;
+      const endOffset = this.#endOffsets?.[log.partition] ?? Infinity;
+      this.#offsets.push(offset);
+      if (offset < endOffset) this.#unfinishedCount += 1;
+      const waits = endOffset > log.stableOffset;
+      if (waits && !this.#follows) this.#takeShare(1);
+      const watch = waits ? this.#tails.of(log).watch(this) : undefined;
       this.#sources.push({ log, endOffset, watch });
       this.#enqueue(log.partition);
     }
@@ -162,7 +172,7 @@ export class TopicStream implements ChangeListener {
   #enqueue(partition: number): void {
     const { log, endOffset } = this.#sources[partition] as Source;
     const offset = this.#offsets[partition] as number;
-    if (offset < Math.min(endOffset, log.highWatermark)) this.#queue.add(partition);
+    if (offset < Math.min(endOffset, log.stableOffset)) this.#queue.add(partition);
   }
 
   #next(): void {
@@ -198,10 +208,12 @@ export class TopicStream implements ChangeListener {
   #endTurn(): void {
     const partition = this.#advance(false);
     this.#turn = undefined;
+    const { endOffset } = this.#sources[partition] as Source;
+    if ((this.#offsets[partition] as number) >= endOffset) this.#unfinishedCount -= 1;
     try {
       this.#keepPlace();
       this.#enqueue(partition);
-      if (this.#recordsLeft > 0 && (this.#follows || this.#queue.size > 0)) {
+      if (this.#recordsLeft > 0 && this.#unfinishedCount > 0) {
         this.#next();
         return;
       }

@@ -1,0 +1,49 @@
+import { batchEndOffset, DEFAULT_TOPIC, readBatchHeader } from "../base/index.ts";
+import type { Offsets, Topic } from "../client/index.ts";
+
+/**
+ * The offset at which the last `count` records of a partition begin. Offsets can be gaps, so it reads backward, in
+ * ranges that double, until it has seen enough records.
+ */
+export async function startOfLast(
+  log: Topic,
+  { lowest, next, stable = next }: Offsets,
+  count: number,
+  signal: AbortSignal,
+): Promise<number> {
+  if (log.name === DEFAULT_TOPIC) return Math.max(lowest, next - count);
+  let missing = count;
+  let to = stable;
+  for (let size = count; missing > 0; size *= 2) {
+    if (to - missing <= lowest) return lowest;
+    const from = Math.max(lowest, to - size);
+    for (const run of (await runsIn(log, from, to, signal)).reverse()) {
+      if (run.to - run.from >= missing) return run.to - missing;
+      missing -= run.to - run.from;
+    }
+    to = from;
+  }
+  return to;
+}
+
+/** The ranges of consecutive records from `from` up to but not including `to`. */
+async function runsIn(
+  log: Topic,
+  from: number,
+  to: number,
+  signal: AbortSignal,
+): Promise<{ from: number; to: number }[]> {
+  const runs: { from: number; to: number }[] = [];
+  for await (const batches of log.batches({ from, limit: to - from, minOffset: to - 1, signal })) {
+    for (const batch of batches) {
+      const { baseOffset, recordCount } = readBatchHeader(batch);
+      if (baseOffset >= to) return runs;
+      if (recordCount === 0) continue;
+      const end = Math.min(to, batchEndOffset(batch));
+      const last = runs.at(-1);
+      if (last?.to === baseOffset) last.to = end;
+      else runs.push({ from: Math.max(from, baseOffset), to: end });
+    }
+  }
+  return runs;
+}

@@ -1,0 +1,63 @@
+import { setTimeout as pause } from "node:timers/promises";
+import { batchBaseOffset, batchEndOffset, isGapBatch, ProglogError } from "../../base/index.ts";
+import type { Topic } from "../../client/index.ts";
+import * as limits from "../limits.ts";
+import { endOf } from "../topic-shape.ts";
+
+/** Consecutive batches that a mirror appends in one call, because a producer cannot send some of them. */
+export class Pieces {
+  readonly #target: Topic;
+  readonly #signal: AbortSignal;
+  #batches: Uint8Array[] = [];
+  #bytes = 0;
+
+  constructor(target: Topic, signal: AbortSignal) {
+    this.#target = target;
+    this.#signal = signal;
+  }
+
+  get isEmpty(): boolean {
+    return this.#batches.length === 0;
+  }
+
+  fits({ length }: Uint8Array): boolean {
+    const hasRoom = this.#bytes + length <= limits.mirrorPiecesBytesMax;
+    return hasRoom && this.#batches.length < limits.mirrorPiecesMax;
+  }
+
+  /** Returns the number of its offsets. */
+  add(batch: Uint8Array): number {
+    this.#batches.push(batch);
+    this.#bytes += batch.length;
+    return offsetsIn([batch]);
+  }
+
+  /**
+   * Appends all batches, so that the target ends at `end`. Resolves to the number of offsets in gaps. The batches
+   * have no producer stamps: their expected offsets keep a repeated call from appending them twice.
+   */
+  async append(end: number): Promise<number> {
+    const batches = this.#batches;
+    this.#batches = [];
+    this.#bytes = 0;
+    const signal = this.#signal;
+    for (let attempt = 1; ; attempt++) {
+      try {
+        await this.#target.produceBatches(batches, end - offsetsIn(batches), signal);
+        break;
+      } catch (caught) {
+        const { code, retryable } = ProglogError.from(caught);
+        // An attempt without an answer may have appended them.
+        const isRepeated = code === "OFFSET_MISMATCH" && attempt > 1;
+        if (isRepeated && (await endOf(this.#target, signal)) === end) break;
+        if (!retryable || attempt >= limits.followRetryAttemptsMax) throw caught;
+        await pause(limits.mirrorPollMs, undefined, { signal });
+      }
+    }
+    return offsetsIn(batches.filter(isGapBatch));
+  }
+}
+
+function offsetsIn(batches: readonly Uint8Array[]): number {
+  return batches.reduce((sum, batch) => sum + batchEndOffset(batch) - batchBaseOffset(batch), 0);
+}
