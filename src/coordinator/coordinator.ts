@@ -91,6 +91,11 @@ export class Coordinator {
     this.#offsetsUsage = new TableUsage(options.observer, "group_offsets", REMEDY);
     this.#membersUsage = new TableUsage(options.observer, "group_members", REMEDY);
     this.transactions = new TransactionCoordinator(options.transactions, {
+      term: () => {
+        const { topics } = options;
+        const isReported = topics.isLeading && topics.servers().term === this.#lastTerm;
+        return isReported ? this.#lastTerm : undefined;
+      },
       createTopic: () => this.#withLog((log) => log.createTopic()),
       letAppend: (append) => this.#letAppend(append),
     });

@@ -8,9 +8,12 @@ import type {
 import { changedPartitionsIn, groupIdIn } from "../groups/index.ts";
 import type { CommitReply, GroupPartition } from "../groups/index.ts";
 import type { TransactionCall, Transactions } from "../service/index.ts";
+import { notCoordinating } from "./admin-errors.ts";
 
-/** What transactions need of the groups. All reject with `NOT_LEADER` if this server does not coordinate. */
+/** What transactions need of the coordinator. Promises reject with `NOT_LEADER` if this server does not lead. */
 export interface TransactionGroups {
+  /** The term in which this server leads, once `Coordinator.onElected` has reported it. */
+  term(): number | undefined;
   /** Creates the topic of the groups if it is missing. */
   createTopic(): Promise<void>;
   /** See `GroupLog.letAppend`. */
@@ -54,9 +57,10 @@ export class TransactionCoordinator {
     call: TransactionCall,
     check: () => Promise<CommitReply>,
   ): Promise<{ readonly errorCodes: readonly number[]; readonly error?: unknown }> {
+    const checkInTerm = this.#inThisTerm(check);
     return this.#inTurn(request, async () => {
       await this.#groups.createTopic();
-      const { errorCodes, entry } = await check();
+      const { errorCodes, entry } = await checkInTerm();
       if (entry === undefined) return { errorCodes };
       this.#accepted.add(entry);
       try {
@@ -73,7 +77,7 @@ export class TransactionCoordinator {
   /** After a commit, the table of the groups has the offsets. */
   end(request: EndTransaction, call: TransactionCall): Promise<ProducerIdentity> {
     const { transactionalId, producer, commit } = request;
-    const end = (): Promise<ProducerIdentity> => this.#transactions.end(request, call);
+    const end = this.#inThisTerm(() => this.#transactions.end(request, call));
     return this.#inTurn(request, () => {
       const hasOffsets =
         commit && this.#transactions.pendingOffsets(transactionalId, producer).length > 0;
@@ -104,11 +108,21 @@ export class TransactionCoordinator {
     yield* this.#transactions.allPendingOffsets();
   }
 
+  /** An election closes the older connections, so their requests must not be executed after it. */
+  #inThisTerm<Result>(run: () => Promise<Result>): () => Promise<Result> {
+    const term = this.#groups.term();
+    return () =>
+      term !== undefined && term === this.#groups.term()
+        ? run()
+        : Promise.reject(notCoordinating());
+  }
+
   /** A connection has one request in progress, so the connections limit the queues. */
   #inTurn<Result>(
     { transactionalId }: { readonly transactionalId: string },
-    run: () => Promise<Result>,
+    request: () => Promise<Result>,
   ): Promise<Result> {
+    const run = this.#inThisTerm(request);
     const result = this.#lastRequests.get(transactionalId)?.then(run) ?? run();
     const forget = (): void => {
       if (this.#lastRequests.get(transactionalId) === last) {
