@@ -114,3 +114,5 @@ export const openTransactionsShareMax: number = 7 / 8;
 export const transactionSweepMsMin = 10;
 /** The delay before the abort of an expired transaction is proposed again. */
 export const transactionAbortRetryMs = 1_000;
+/** A new leader leaves each open transaction at least this time, or its timeout if that is shorter. */
+export const transactionGraceMs = 5_000;

@@ -10,9 +10,9 @@ export interface TransactionTimeoutsDeps {
 }
 
 /**
- * Aborts transactions that are open for longer than their timeout. The time is the leader's monotonic
- * one, so it starts again at an election. An ended transaction costs nothing: one timer looks at all
- * open ones when the earliest known deadline has come.
+ * Aborts transactions that are open for longer than their timeout, by the leader's monotonic clock. An
+ * ended transaction costs nothing: one timer looks at all open ones when the earliest known deadline has
+ * come.
  */
 export class TransactionTimeouts {
   readonly #deps: TransactionTimeoutsDeps;
@@ -27,13 +27,16 @@ export class TransactionTimeouts {
   /** Call this after each turn of a leader, with the rows that it may have opened. */
   watch(opening: readonly TransactionRow[]): void {
     if (this.#deadlines !== undefined && opening.length === 0) return;
-    const rows = this.#deadlines === undefined ? this.#deps.log.topics.transactions.open : opening;
+    const { log, clock } = this.#deps;
+    const isInherited = this.#deadlines === undefined;
     const deadlines = (this.#deadlines ??= new WeakMap());
-    const nowMs = this.#deps.clock.monotonic();
-    for (const { open, timeoutMs } of rows) {
+    const nowMs = clock.monotonic();
+    for (const { open, timeoutMs } of isInherited ? log.topics.transactions.open : opening) {
       if (open === undefined || deadlines.has(open)) continue;
-      deadlines.set(open, nowMs + timeoutMs);
-      this.#wakeAt(nowMs + timeoutMs, nowMs);
+      const atMs =
+        nowMs + (isInherited ? restOf(timeoutMs, clock.now() - open.startedAt) : timeoutMs);
+      deadlines.set(open, atMs);
+      this.#wakeAt(atMs, nowMs);
     }
   }
 
@@ -71,4 +74,12 @@ export class TransactionTimeouts {
     }
     this.#wakeAt(nextMs, nowMs);
   }
+}
+
+/**
+ * The time that is left for a transaction of an earlier leader. Elections must not extend it without
+ * end, but its age is by two wall clocks, and its producer has to find the new leader.
+ */
+function restOf(timeoutMs: number, ageMs: number): number {
+  return Math.min(timeoutMs, Math.max(timeoutMs - ageMs, limits.transactionGraceMs));
 }

@@ -146,6 +146,7 @@ test("only a batch of the open transaction counts as a duplicate", () =>
       "0",
       "0 again",
     ]);
+    assert.equal(await client.send("a", 0), "0 again");
     await rejects(client.send("other", 0), "SEQUENCE_GAP", true);
     await client.end("abort");
     await client.add(ORDERS);
@@ -245,6 +246,9 @@ test("a timeout aborts only its own transaction, and the producer can continue w
       await refused(client.add(ORDERS), "fenced");
       await client.init({ producer: client.producer });
       await client.add(ORDERS);
+      const opensByBatch = await new Client(replica, 2).init({ timeoutMs: 1_000 });
+      await opensByBatch.send("b", 0);
+      assert.equal(await stateAfter(1_000), "aborted");
     },
     { clock },
   );

@@ -2,7 +2,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Route } from "playwright-core";
 import { startTestServer } from "../../../src/testing/index.ts";
+import { RawProducer, TOPIC } from "../../kafka/raw-producer.ts";
 import { commitOffsets } from "../../support/consumer-groups.ts";
+import { KafkaClient } from "../../support/kafka-client.ts";
 import { expectAccessible, expectMessage, MARKUP, untilFigure, visit } from "./rig.ts";
 
 export function topicTests(): void {
@@ -62,6 +64,26 @@ export function topicTests(): void {
     await assert.rejects(client.describeTopic("orders"), { code: "UNKNOWN_LOG" });
     await page.goBack();
     await page.getByText("This topic does not exist").waitFor();
+  });
+
+  test("a topic shows the transaction that holds its readers back, until that ends", async () => {
+    await using server = await startTestServer({ topics: [TOPIC] });
+    using client = await KafkaClient.open(server.kafka);
+    const producer = await RawProducer.start(client, MARKUP);
+    await producer.send("open");
+    await using visitor = await visit(`${server.httpUrl}/console/topic?topic=${TOPIC}`);
+    const { page } = visitor;
+    await page.route("**/v1/transactions?*", async (route) => {
+      const text = await (await fetch(route.request().url())).text();
+      const body = text.replace(/"age_ms":\d+/, '"age_ms":45000');
+      await route.fulfill({ contentType: "application/json", body });
+    });
+    const notice = page.getByRole("status").filter({ hasText: "holds readers back" });
+    await notice.getByText(`${MARKUP} began it 45 s ago. Readers stop at offset 0 of`).waitFor();
+    await expectAccessible(page);
+    await producer.end("commit");
+    await notice.waitFor({ state: "detached" });
+    await page.unrouteAll({ behavior: "wait" });
   });
 
   test("the list of topics has pages, a filter, rates, and the groups with their lag", async () => {
