@@ -223,7 +223,7 @@ export class ProducerTable implements SideState {
   ): ProducerDecision {
     const batches = this.#partitions.batchesOf(stamp, partition);
     const expected = nextSequence(batches);
-    if (stamp.sequence === expected) {
+    if (expected === stamp.sequence) {
       return isFull(batches, committedIndex) ? tooManyInFlight(stamp) : APPEND;
     }
     // The table has forgotten the batches. Those of an earlier epoch show that this one has none.
