@@ -26,7 +26,8 @@ const end: Find = (log, _call, isolation) => ({
   offset: isolation === "committed" ? log.stableOffset : log.highWatermark,
   timestamp: NO_TIME,
 });
-const newest: Find = (log, call) => search(call, () => newestRecord(log, call.ending));
+const newest: Find = (log, call, isolation) =>
+  search(call, () => newestRecord(log, call.ending, isolation));
 
 /** What negative times ask for, and the first version with each. There is no remote storage. */
 const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find: Find }> = new Map(
@@ -63,7 +64,7 @@ export async function listOffsets(
     }
     try {
       const found = await (special?.find(log, call, isolation) ??
-        search(call, () => firstAtTime(log, timestamp, call.ending)));
+        search(call, () => firstAtTime(log, timestamp, call.ending, isolation)));
       const leaderEpoch = found.offset === NOTHING.offset ? NO_EPOCH : term;
       return { partitionIndex, errorCode: KAFKA_ERROR.none, ...found, leaderEpoch };
     } catch (error) {

@@ -5,6 +5,7 @@
  */
 import { ANY } from "./compare.ts";
 import type { Reason } from "./compare.ts";
+import { FIRST_MS } from "./prepared.ts";
 
 type Fields = Reason["differences"][string];
 
@@ -90,9 +91,16 @@ const RECORDS: readonly Reason[] = [
   },
   {
     reason: "The time is that of the records, and the client knows it.",
-    differences: each(["Produce a batch again", "Produce the fifth last batch again"], {
-      logAppendTimeMs: [ANY, -1],
-    }),
+    differences: each(
+      [
+        "Produce a batch again",
+        "Produce the fifth last batch again",
+        "Produce again in a transaction (version 9)",
+      ],
+      {
+        logAppendTimeMs: [ANY, -1],
+      },
+    ),
   },
   {
     reason: "Clients read the start of the log only from an answer without an error.",
@@ -110,6 +118,10 @@ const RECORDS: readonly Reason[] = [
         "Produce a batch after a gap",
         "Produce a higher epoch that does not begin with 0",
         "Produce the earlier epoch",
+        "Produce after a gap in a transaction (version 9)",
+        "Produce a plain batch in a transaction (version 9)",
+        "Produce that begins without sequence 0 (version 12)",
+        "Produce that continues the sequence in a new epoch (version 12)",
       ],
       { logStartOffset: [0, -1] },
     ),
@@ -228,4 +240,109 @@ const UNUSUAL: readonly Reason[] = [
   },
 ];
 
-export const REASONS: readonly Reason[] = [...CONNECTIONS, ...RECORDS, ...TOPICS, ...UNUSUAL];
+const BY_INIT = "after InitProducerId has aborted";
+const NOT_FOUND: Fields = {
+  timestamp: [ANY, -1],
+  offset: [ANY, -1],
+  leaderEpoch: ["an epoch", null],
+};
+
+const TRANSACTIONS: readonly Reason[] = [
+  {
+    reason: "A transactional id has at most 512 bytes.",
+    differences: {
+      "InitProducerId of a long id (version 4)": {
+        errorCode: [0, 42],
+        producerId: ["a producer", null],
+        producerEpoch: [0, -1],
+      },
+    },
+  },
+  {
+    reason:
+      "The server leaves aborted batches out for `read_committed`, so clients need no list of them.",
+    differences: {
+      [`Fetch committed, ${BY_INIT} (version 12)`]: {
+        abortedTransactions: [ANY, []],
+        records: [ANY, ["2 to 2: 1"]],
+      },
+      "Fetch committed, after an abort (version 12)": {
+        abortedTransactions: [ANY, []],
+        records: [ANY, ["2 to 2: 1", "3 to 3: 1"]],
+      },
+    },
+  },
+  {
+    reason:
+      "A search by time finds only records that the consumer would get: no markers, and no aborted ones for `read_committed`.",
+    differences: {
+      ...each(
+        [
+          `ListOffsets uncommitted at -3, ${BY_INIT} (version 7)`,
+          "ListOffsets uncommitted at -3, after a commit (version 7)",
+          "ListOffsets committed at -3, after a commit (version 7)",
+          "ListOffsets uncommitted at -3, after an abort (version 7)",
+        ],
+        { timestamp: [ANY, FIRST_MS + 1_000], offset: [ANY, 1] },
+      ),
+      "ListOffsets committed at -3, after an abort (version 7)": {
+        timestamp: [ANY, FIRST_MS],
+        offset: [3, 2],
+      },
+      ...each(
+        [
+          `ListOffsets committed at -3, ${BY_INIT} (version 7)`,
+          `ListOffsets committed at ${FIRST_MS + 1_000}, ${BY_INIT} (version 7)`,
+          `ListOffsets committed at ${FIRST_MS + 1_000}, after an abort (version 7)`,
+        ],
+        NOT_FOUND,
+      ),
+    },
+  },
+  {
+    reason:
+      "Kafka acknowledges the batch as a duplicate of the aborted one, and its records are lost.",
+    differences: {
+      "Produce a batch of the aborted transaction again (version 9)": {
+        errorCode: [0, 45],
+        baseOffset: [0, -1],
+        logAppendTimeMs: [ANY, -1],
+        logStartOffset: [0, -1],
+      },
+    },
+  },
+  {
+    reason: "The offsets of groups are in no partition that a transaction would have to add.",
+    differences: {
+      "TxnOffsetCommit before AddOffsetsToTxn (version 3)": { errorCode: [48, 0] },
+      "DescribeTransactions during a transaction (version 0)": {
+        topics: [ANY, [{ topic: "txn-committed", partitions: [0] }]],
+      },
+    },
+  },
+  {
+    reason: "Only an open transaction has a start time.",
+    differences: each(
+      ["a commit", "an abort"].map((end) => `DescribeTransactions after ${end} (version 0)`),
+      { transactionStartTimeMs: ["a time", null] },
+    ),
+  },
+  {
+    reason:
+      "The epoch of the coordinator is the present term, and the error code of a partition needs no text.",
+    differences: {
+      "DescribeProducers during a transaction (version 0)": {
+        coordinatorEpoch: [null, "an epoch"],
+      },
+      "DescribeProducers of unknown partitions (version 0)": { errorMessage: ["a text", null] },
+    },
+  },
+];
+
+export const REASONS: readonly Reason[] = [
+  ...CONNECTIONS,
+  ...RECORDS,
+  ...TOPICS,
+  ...UNUSUAL,
+  ...TRANSACTIONS,
+];

@@ -13,6 +13,7 @@ import {
   askToChangeTopics,
   askToCreateTopics,
 } from "./ask-topics.ts";
+import { askAboutTransactions } from "./ask-transactions.ts";
 import {
   askAboutOddGroups,
   askAboutOddRecords,
@@ -43,6 +44,7 @@ const PARTS: readonly ((interview: Interview) => Promise<void>)[] = [
   askAboutOddTopics,
   askAboutOddGroups,
   askToCreateOnFirstUse,
+  askAboutTransactions,
 ];
 
 /**
