@@ -2,9 +2,11 @@ import type { Violation } from "./checkers/index.ts";
 
 /**
  * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, the
- * coordinator of Kafka's groups, consumers with their leases, or replicas with their archive.
+ * coordinator of Kafka's groups, consumers with their leases, replicas with their archive, or replicas with
+ * Kafka's transactions.
  */
-export type Subject = "core" | "replica" | "cluster" | "groups" | "consumers" | "archive";
+export type Subject =
+  "core" | "replica" | "cluster" | "groups" | "consumers" | "archive" | "transactions";
 
 export interface RunOptions {
   readonly seed: number;
@@ -27,7 +29,7 @@ export interface RunResult {
   /** The last events, if a rule was violated. */
   readonly lastEvents: readonly string[];
   readonly events: number;
-  /** Of the subject `groups`: commits of offsets. Of `consumers`: calls of workers. */
+  /** Of the subject `groups`: commits of offsets. Of `consumers`: calls of workers. Of `transactions`: those. */
   readonly appends: number;
   readonly acknowledged: number;
   /** Acknowledged records in topics besides `default`; 0 in runs without topics. */

@@ -12,6 +12,7 @@ export const SUBJECTS: readonly Subject[] = [
   "groups",
   "consumers",
   "archive",
+  "transactions",
 ];
 
 /** Runs one seed. */
@@ -35,6 +36,10 @@ export async function run(options: RunOptions): Promise<RunResult> {
     case "archive": {
       const { runArchive } = await import("./archive/run.ts");
       return runArchive(options);
+    }
+    case "transactions": {
+      const { runTransactions } = await import("./transactions/run.ts");
+      return runTransactions(options);
     }
   }
 }

@@ -8,7 +8,15 @@ import { run, SUBJECTS, type RunResult } from "./run.ts";
 import { assertStorms, MINUTES } from "./storm-seeds.ts";
 
 /** A few seeds that run all of the code; `storms.deep.test.ts` runs more. */
-const SEEDS = { core: 3, replica: 2, cluster: 6, groups: 3, consumers: 3, archive: 2 } as const;
+const SEEDS = {
+  core: 3,
+  replica: 2,
+  cluster: 6,
+  groups: 3,
+  consumers: 3,
+  archive: 2,
+  transactions: 2,
+} as const;
 
 for (const subject of SUBJECTS) {
   describe(`the simulator, ${subject}`, () => {

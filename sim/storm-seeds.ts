@@ -9,6 +9,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   groups: 0.5,
   consumers: 0.2,
   archive: 0.1,
+  transactions: 0.07,
 };
 
 /**

@@ -13,6 +13,7 @@ const SEEDS = {
   groups: 20,
   consumers: 10,
   archive: 6,
+  transactions: 8,
 } as const;
 
 for (const subject of SUBJECTS) {

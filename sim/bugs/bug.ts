@@ -13,7 +13,7 @@ export type Finder =
   | { readonly by: "scenario"; readonly name: string };
 
 /**
- * A mistake as a substitution in one source file. It is not in `src/`: the simulator is bundled with the
+ * A mistake as a substitution in one source file. It is not in `src/`: the simulator is loaded with the
  * changed file.
  */
 export interface Mistake {

@@ -2,7 +2,7 @@
  * # bugs: planted mistakes that the simulator must find
  *
  * Each planted bug is a known mistake, from the literature or from the issues of other projects, as one
- * substitution in the source. The simulator is bundled with the changed file, and a recorded finder must
+ * substitution in the source. The simulator is loaded with the changed file, and a recorded finder must
  * find the bug: a seed, or a script of `sim/scenarios`. No build of proglog contains the bugs.
  *
  * Invariants: a substitution matches exactly once, or it is an error, so that no bug is lost when the code
@@ -17,6 +17,7 @@ import { GROUP_BUGS } from "./group-bugs.ts";
 import { REPLICA_BUGS } from "./replica-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { TOPIC_BUGS } from "./topic-bugs.ts";
+import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 
 export type { Mistake } from "./bug.ts";
 export { sweep } from "./sweep.ts";
@@ -30,6 +31,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...GROUP_BUGS,
   ...CONSUMER_BUGS,
   ...ARCHIVE_BUGS,
+  ...TRANSACTION_BUGS,
 ];
 
 /** The bugs that have a finder. */

@@ -4,6 +4,7 @@ import { ARCHIVE_BUGS } from "./archive-bugs.ts";
 import type { Finder, Mistake } from "./bug.ts";
 import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
+import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 import { plant } from "./workshop.ts";
 
 /** A finder, and the effort of its search. */
@@ -17,12 +18,19 @@ export interface Found {
 /** Scenarios run after this time: a bug that a seed finds quickly is recorded with that seed. */
 const SCRIPTS_AFTER_SECONDS = 10;
 
+/** The subjects with scripts of their own. Their bugs do not depend on the number of replicas. */
+const SCRIPT_PREFIXES: Partial<Record<Subject, string>> = {
+  archive: "archive-",
+  transactions: "transaction-",
+};
+
 /** The smallest subject that runs the mistake, and the simulated minutes of each seed. */
 function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: number } {
   // Servers cost several times as much as replicas, and reach more states in a short time.
   if (SERVER_BUGS.includes(bug)) return { subject: "cluster", minutes: 0.4 };
   if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };
   if (ARCHIVE_BUGS.includes(bug)) return { subject: "archive", minutes: 0.25 };
+  if (TRANSACTION_BUGS.includes(bug)) return { subject: "transactions", minutes: 0.1 };
   if (bug.file.startsWith("src/groups")) return { subject: "groups", minutes: 1 };
   return { subject: bug.file.startsWith("src/raft") ? "core" : "replica", minutes: 1 };
 }
@@ -36,10 +44,11 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
     const { user, system } = process.cpuUsage(started);
     return (user + system) / 1e6;
   };
+  const prefix = SCRIPT_PREFIXES[stage.subject];
   let runs = 0;
   const byScripts = async (): Promise<Found | undefined> => {
     for (const name of Object.keys(SCENARIOS)) {
-      if (name.startsWith("archive-") !== (stage.subject === "archive")) continue;
+      if (/^(archive|transaction)-/.exec(name)?.[0] !== prefix) continue;
       runs += 1;
       const [violation] = await simulator.scenario(name);
       if (violation === undefined) continue;
@@ -55,7 +64,7 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
       const found = await byScripts();
       if (found !== undefined) return found;
     }
-    for (const replicas of stage.subject === "archive" ? [3] : [3, 5]) {
+    for (const replicas of prefix === undefined ? [3, 5] : [3]) {
       const run = { ...stage, seed, replicas };
       runs += 1;
       const { violations } = await simulator.run(run);

@@ -51,6 +51,8 @@
  * Consumer groups: C1 to C8, see `sim/groups/checker.ts`.
  *
  * Consumers: W1 to W6, see `sim/consumers/checker.ts`.
+ *
+ * Transactions: K1 to K7, see `sim/transactions/ledger.ts`.
  */
 export interface Violation {
   /** A code of the list above, or `assertion` for an error that was thrown. */

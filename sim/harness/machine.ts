@@ -35,8 +35,8 @@ export abstract class Machine {
   wasDamaged = false;
   /** The replica restarted from its disk without a restart of the process. */
   coreRestarted = false;
+  readonly random: Random;
   protected readonly site: Site;
-  protected readonly random: Random;
 
   constructor(site: Site, number: number, name = `r${number}`) {
     this.site = site;

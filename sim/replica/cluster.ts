@@ -24,6 +24,9 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
   override readonly network: Network<PeerMessage>;
   /** Lets a script decide which messages are lost. */
   isLost: ((message: Addressed, envelope: PeerMessage) => boolean) | undefined;
+  /** For further checkers: each message, and each change of a replica's role, term or commit index. */
+  onSend: ((envelope: PeerMessage) => void) | undefined;
+  onChange: ((machine: ReplicaMachine) => void) | undefined;
   /** Watches the topics; undefined in runs without them. */
   readonly topicLog: TopicLog | undefined;
   readonly #digests = new ContentDigests();
@@ -124,6 +127,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
 
   protected override changed(machine: ReplicaMachine, status: ReplicaStatus): void {
     super.changed(machine, status);
+    this.onChange?.(machine);
     const { replica, log, isWhole, replicaId } = machine;
     // The table of a damaged log is incomplete until the log is repaired.
     if (this.topicLog === undefined || !replica || !log || status.damaged || !isWhole) return;
@@ -191,6 +195,7 @@ export class ReplicaCluster extends Cluster<ReplicaMachine> {
     watchMessage(this.watch, message, disk, this.#digests);
     const kind = message.kind === "raft" ? message.message.kind : message.kind;
     if (this.topicLog !== undefined) watchTopics(this.topicLog, message);
+    this.onSend?.(message);
     const outside = { from: message.from, to: message.to, kind };
     if (this.isLost?.(outside, message) === true) return;
     this.network.send(from.number, to.number, message);

@@ -2,6 +2,7 @@ import { crc32 } from "node:zlib";
 
 const RECORDS = 0;
 const TOPIC_RECORDS = 6;
+const TRANSACTION = 9;
 const PART_HEAD_BYTES = 16;
 /** A batch of this size has lost its records to a removal. */
 const BATCH_HEAD_BYTES = 61;
@@ -23,13 +24,13 @@ export class ContentDigests {
   readonly #known = new Map<string, { readonly whole: number; readonly rest: number }>();
 
   of({ index, term, type, payload }: Entry): number {
-    const batches = batchesIn(type, payload);
+    const batches = type === RECORDS ? [payload] : partsOf(type, payload).map(({ batch }) => batch);
     const isWhole = batches.every((batch) => batch.length > BATCH_HEAD_BYTES && !hasErased(batch));
     const whole = crc32(payload);
     const key = `${index}/${term}`;
     const rest = batches.reduce(
-      (digest, batch) => crc32(restOf(batch, type === TOPIC_RECORDS), digest),
-      type,
+      (digest, batch) => crc32(restOf(batch, type !== RECORDS), digest),
+      crc32(payload.subarray(0, headBytesOf(type, payload)), type),
     );
     if (isWhole) this.#known.set(key, { whole, rest });
     const known = this.#known.get(key);
@@ -49,17 +50,32 @@ function sizeOf(batch: DataView): number {
   return isErased ? batch.getUint32(batch.byteLength - 4, true) : batch.byteLength;
 }
 
-function batchesIn(type: number, payload: Uint8Array): Uint8Array[] {
-  if (type === RECORDS) return [payload];
-  if (type !== TOPIC_RECORDS) return [];
+interface Part {
+  readonly topicId: number;
+  readonly partition: number;
+  readonly batch: Uint8Array;
+}
+
+/** The batches for topics in an entry. */
+export function partsOf(type: number, payload: Uint8Array): Part[] {
+  if (type !== TOPIC_RECORDS && type !== TRANSACTION) return [];
   const view = new DataView(payload.buffer, payload.byteOffset, payload.byteLength);
-  const batches: Uint8Array[] = [];
-  for (let at = 0; at < payload.length;) {
+  const parts: Part[] = [];
+  for (let at = headBytesOf(type, payload); at < payload.length;) {
+    const [topicId, partition] = [
+      Number(view.getBigUint64(at, true)),
+      view.getUint32(at + 8, true),
+    ];
     const end = at + PART_HEAD_BYTES + view.getUint32(at + 12, true);
-    batches.push(payload.subarray(at + PART_HEAD_BYTES, end));
+    parts.push({ topicId, partition, batch: payload.subarray(at + PART_HEAD_BYTES, end) });
     at = end;
   }
-  return batches;
+  return parts;
+}
+
+/** The bytes before the parts, which no removal changes. */
+function headBytesOf(type: number, { buffer, byteOffset }: Uint8Array): number {
+  return type === TRANSACTION ? new DataView(buffer, byteOffset).getUint32(0, true) : 0;
 }
 
 /** Offsets, size (only in topics), number of records and the producer's stamp. */

@@ -206,7 +206,9 @@ export class ReplicaMachine extends DiskMachine {
       freeBytesMin: 0,
       segmentBytesMax: this.segmentBytesMax,
       // Most reads of topics then need the indexes on the disk.
-      ...(this.site.swarm.topics && { tailCacheBytesMax: 1_024 }),
+      ...(this.site.swarm.topics && {
+        tailCacheBytesMax: this.site.swarm.tailCacheBytesMax ?? 1_024,
+      }),
       onFailure: this.onFailure,
     });
     if (life !== this.process.life) return;

@@ -1,5 +1,6 @@
 import { decodeBatch, readBatchHeader } from "../../src/base/index.ts";
 import type { TopicBatch, TopicFacts } from "../checkers/index.ts";
+import { partsOf } from "./content.ts";
 
 const TYPES = { records: 6, topic: 7, removal: 8 } as const;
 
@@ -12,11 +13,9 @@ export function topicFactsOf(type: number, payload: Uint8Array): TopicFacts | un
   const u64 = (at: number): number => Number(view.getBigUint64(at, true));
   const u32 = (at: number): number => view.getUint32(at, true);
   if (type === TYPES.records) {
-    const batches: TopicBatch[] = [];
-    for (let at = 0; at < payload.length; at += 16 + u32(at + 12)) {
-      const batch = payload.subarray(at + 16, at + 16 + u32(at + 12));
-      batches.push({ topicId: u64(at), partition: u32(at + 8), ...contentOf(batch) });
-    }
+    const batches = partsOf(type, payload).map(({ topicId, partition, batch }): TopicBatch => {
+      return { topicId, partition, ...contentOf(batch) };
+    });
     return { kind: "append", batches };
   }
   if (type === TYPES.topic) {

@@ -9,6 +9,7 @@ import type { Violation } from "../checkers/index.ts";
 
 import type * as archiveScripts from "../archive/scripts.ts";
 import type * as consumerScripts from "../consumers/scripts.ts";
+import type * as transactionScripts from "../transactions/scripts.ts";
 import type * as serverScripts from "./cluster/servers.ts";
 import { damagedVoter, forgottenVote } from "./core/damaged-voter.ts";
 import { figure8 } from "./core/figure-8.ts";
@@ -143,6 +144,19 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "archive-emptied-before-packed": async () => (await ofArchive()).emptiedBeforePacked(),
   "archive-restart-in-outage": async () => (await ofArchive()).restartInOutage(),
   "poison-in-run": async () => (await ofConsumers()).poisonInRun(),
+  "transaction-late-end": async () => (await ofTransactions()).lateEnd(),
+  "transaction-late-end-after-elections": async () =>
+    (await ofTransactions()).lateEndAfterElections(),
+  "transaction-batch-with-abort": async () => (await ofTransactions()).batchWithAbort(),
+  "transaction-aborted-batch-again": async () => (await ofTransactions()).abortedBatchAgain(),
+  "transaction-truncated-abort": async () => (await ofTransactions()).truncatedAbort(),
+  "transaction-commit-at-deposed-leader": async () =>
+    (await ofTransactions()).commitAtDeposedLeader(),
+  "transaction-offsets-behind-commit": async () => (await ofTransactions()).offsetsBehindCommit(),
+  "transaction-emptied-open-batch": async () => (await ofTransactions()).emptiedOpenBatch(),
+  "transaction-open-past-retention": async () => (await ofTransactions()).openPastRetention(),
+  "transaction-vanished-producer": async () => (await ofTransactions()).vanishedProducer(),
+  "transaction-stalled-producer": async () => (await ofTransactions()).stalledProducer(),
 };
 
 // Loaded on demand: most scenarios do not need whole servers.
@@ -158,6 +172,10 @@ function ofConsumers(): Promise<typeof consumerScripts> {
 
 function ofArchive(): Promise<typeof archiveScripts> {
   return import("../archive/scripts.ts");
+}
+
+function ofTransactions(): Promise<typeof transactionScripts> {
+  return import("../transactions/scripts.ts");
 }
 
 /** Plays a scenario and returns its violations. */

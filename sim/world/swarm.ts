@@ -37,6 +37,8 @@ export interface Swarm {
   readonly readMs: number;
   /** Clients also create, delete and use topics. */
   readonly topics: boolean;
+  /** The newest records that a log keeps in memory, in runs with topics. Default: a few. */
+  readonly tailCacheBytesMax?: number;
 }
 
 /**

@@ -1,0 +1,132 @@
+import type { Mistake } from "./bug.ts";
+
+const DECIDER = "src/replica/appends/decider.ts";
+const APPEND_STEP = "this.#append(ENTRY_TYPE.transaction, round, 0, step.payload);";
+
+/** Appends the parts of a commit from the one at `from` on as an entry of records. */
+function splitCommit(from: number): string {
+  return `const bytes = Buffer.from(step.payload);
+    const starts = [];
+    for (let at = bytes.readUInt32LE(0); at < bytes.length; at += 16 + bytes.readUInt32LE(at + 12)) starts.push(at);
+    const cut = ends === "commit" ? starts.at(${from}) : undefined;
+    this.#append(ENTRY_TYPE.transaction, round, 0, bytes.subarray(0, cut));
+    if (cut !== undefined) this.#append(ENTRY_TYPE.topicRecords, round, 0, bytes.subarray(cut));`;
+}
+
+/** Mistakes in Kafka's transactions. */
+export const TRANSACTION_BUGS: readonly Mistake[] = [
+  {
+    name: "markers-in-two-entries",
+    file: DECIDER,
+    find: APPEND_STEP,
+    replace: splitCommit(1),
+    why: "a transaction is committed in one partition before the others",
+  },
+  {
+    name: "offsets-after-the-end",
+    file: DECIDER,
+    find: APPEND_STEP,
+    replace: splitCommit(-1),
+    why: "the offsets of a group are committed after the records",
+  },
+  {
+    name: "stable-offset-of-the-tail",
+    file: "src/log/log.ts",
+    find: "return new CommittedPartition(partition, this.#committed, this.#tail, this.#topicReader);",
+    replace: `const records = new CommittedPartition(partition, this.#committed, this.#tail, this.#topicReader);
+    const get = () => Math.min(this.topics.partition(partition)?.stableOffset ?? Infinity, records.highWatermark);
+    return Object.defineProperty(records, "stableOffset", { get });`,
+    why: "an end that is not committed releases readers",
+  },
+  {
+    name: "abort-row-survives-a-cut",
+    file: "src/log/segment/parts-index.ts",
+    find: "this.#aborted.cut(position);",
+    replace: "",
+    why: "a truncated abort hides records that the next leader commits",
+  },
+  {
+    name: "abort-in-next-segment-missed",
+    file: "src/log/read/transaction-filter.ts",
+    find: "if ((await next.oldestOpenIndex()) > index) break;",
+    replace: "break;",
+    why: "readers get records whose abort is in a later segment",
+  },
+  {
+    name: "cache-serves-aborted",
+    file: "src/log/topics/committed-topics.ts",
+    find: "this.#cache?.abort(range);",
+    replace: "void range;",
+    why: "readers get aborted records from memory",
+  },
+  {
+    name: "emptied-loses-bit-4",
+    file: "src/base/records/batch.ts",
+    find: " & (transactional | control);",
+    replace: " & control;",
+    why: "a replica that gets removed batches of an open transaction does not hold its readers back",
+  },
+  {
+    name: "timeout-keeps-epoch",
+    file: "src/replica/transactions/rules.ts",
+    find: "const next = successorOf(row.producer);",
+    replace: "const next = previous === row.producer ? previous : successorOf(row.producer);",
+    why: "after a timeout, a producer commits the rest of its transaction",
+  },
+  {
+    name: "timeouts-lost-at-election",
+    file: "src/replica/transactions/timeouts.ts",
+    find: "this.#deadlines === undefined ? this.#deps.log.topics.transactions.open : opening;",
+    replace: "opening;",
+    why: "a new leader does not abort the transactions of vanished producers",
+  },
+  {
+    name: "old-connection-ends-transaction",
+    file: "src/replica/transactions/connection-order.ts",
+    find: "if (connection < newest[path]) return false;",
+    replace: "",
+    why: "a delayed EndTxn ends the next transaction (KAFKA-17754)",
+  },
+  {
+    name: "connections-survive-an-election",
+    file: "src/kafka/kafka-server.ts",
+    find: "coordinator.onElected(() => this.#closeOlderConnections());",
+    replace: "",
+    why: "the same at a server that leads again",
+  },
+  {
+    name: "batch-behind-the-end",
+    file: DECIDER,
+    find: "return this.#handOver(round) ? step.payload.length : undefined;",
+    replace: "return step.payload.length;",
+    why: "a batch is accepted for a transaction that has ended in the same turn",
+  },
+  {
+    name: "duplicate-of-an-aborted-batch",
+    file: "src/replica/producers/producers.ts",
+    find: "batches.filter(({ index }) => index >= (open?.firstIndex ?? Infinity));",
+    replace: "batches;",
+    why: "a batch is acknowledged as the repetition of an aborted one, and lost",
+  },
+  {
+    name: "repeated-end-unconfirmed",
+    file: DECIDER,
+    find: "if (round.confirmsRefusals) this.#refusals.add(proposal);\n    else this.#answerOrWait(proposal, round);",
+    replace: "this.#answerOrWait(proposal, round);",
+    why: "a deposed leader takes a new commit for the repetition of the last one",
+  },
+  {
+    name: "stable-before-applied",
+    file: "src/coordinator/transaction-coordinator.ts",
+    find: "await this.#groups.letAppend(() => Promise.resolve());",
+    replace: "",
+    why: "after a commit, the former offset of the group counts as stable",
+  },
+  {
+    name: "retention-passes-open",
+    file: "src/log/cleanup/topic-retention.ts",
+    find: "if (isOld && partition.stableOffset === partition.nextOffset) {",
+    replace: "if (isOld) {",
+    why: "retention deletes records that readers could not get yet",
+  },
+];

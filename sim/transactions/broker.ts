@@ -1,0 +1,98 @@
+import {
+  GROUPS_TOPIC,
+  ProglogError,
+  silentCallObserver,
+  silentObserver,
+} from "../../src/base/index.ts";
+import { GroupService, type Coordinator } from "../../src/coordinator/index.ts";
+import { decodeAssignment, KafkaServer } from "../../src/kafka/index.ts";
+import { Room } from "../../src/kafka/request-memory.ts";
+import { ClusterLog, type Replica } from "../../src/replica/index.ts";
+import { Meter } from "../../src/service/memory/meter.ts";
+import type { Companion, ReplicaMachine } from "../replica/machine.ts";
+
+/** More than all requests of a run need. The default depends on the machine. */
+const MEMORY_BYTES = 1 << 30;
+
+/** What one life of a process serves. */
+export interface Served {
+  readonly replica: Replica;
+  readonly topics: ClusterLog;
+  readonly coordinator: Coordinator;
+  readonly server: KafkaServer;
+}
+
+/** Kafka's port and the coordinator of groups above a replica. Nothing is forwarded. */
+export class Broker implements Companion {
+  readonly machine: ReplicaMachine;
+  #served: Served | undefined;
+
+  constructor(machine: ReplicaMachine) {
+    this.machine = machine;
+  }
+
+  get served(): Served | undefined {
+    return this.#served?.replica === this.machine.replica ? this.#served : undefined;
+  }
+
+  opened(): void {
+    this.#served = undefined;
+  }
+
+  started(replica: Replica): void {
+    const { name, process } = this.machine;
+    const { clock } = process;
+    const observer = silentObserver;
+    const topics = new ClusterLog(replica, {
+      ask: () => Promise.reject(replica.notLeader()),
+      gate: { enter: () => undefined, leave: () => undefined },
+      clock,
+      random: this.machine.random,
+      schedule: (task) => void clock.after(0, task),
+    });
+    // The coordinator only deletes its old records, and no consumers have names.
+    const control = {
+      ask: (_: string, { offset }: { readonly offset: number }) =>
+        replica.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
+    } as never;
+    const consumers = { table: { names: [], topicsOf: () => [] } } as never;
+    const coordinator = new GroupService({
+      topics,
+      transactions: topics.transactions,
+      consumers,
+      control,
+      onLeaderChange: (listener) => replica.onChange(listener),
+      initialDelayMs: 0,
+      decodeAssignment,
+      clock,
+      observer,
+    }).start();
+    const server = new KafkaServer({
+      topics,
+      transactions: topics.transactions,
+      name,
+      addressOf: (host) => ({ host, port: 9092 }),
+      control,
+      createsTopics: false,
+      newTopics: { partitions: 1, settings: {} },
+      gate: undefined,
+      authentication: undefined,
+      observer,
+      calls: silentCallObserver,
+      room: new Room(new Meter({ bytesMax: MEMORY_BYTES })),
+    });
+    server.start(coordinator);
+    this.#served = { replica, topics, coordinator, server };
+  }
+
+  /** Calls the server without a connection. Any `ProglogError` is an allowed answer. */
+  ask(call: (served: Served) => Promise<unknown>): void {
+    this.machine.run(() => {
+      const { served } = this;
+      if (served === undefined) return;
+      call(served).catch((error: unknown) => {
+        if (!(error instanceof ProglogError)) throw error;
+      });
+    }, true);
+  }
+}
