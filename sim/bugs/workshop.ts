@@ -1,26 +1,18 @@
 import { readFile } from "node:fs/promises";
-import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
-import { compileFunction } from "node:vm";
-import { build } from "esbuild";
 import type { RunOptions, RunResult } from "../run.ts";
 import type { Violation } from "../checkers/index.ts";
 import type { Finder, Mistake } from "./bug.ts";
+import { loaderWith } from "./loader.ts";
 
 const ROOT = dirname(dirname(import.meta.dirname));
-/** The simulator and everything that it imports. */
-const ENTRY = `
-  export { run } from "./sim/run.ts";
-  export { runScenario } from "./sim/scenarios/index.ts";
-`;
 
 /**
  * A change of the code shifts the events of a seed, so the seeds after the recorded one run too.
  */
 const SEEDS_MAX = 8;
 
-interface SimulatorModule {
-  readonly run: (options: RunOptions) => Promise<RunResult>;
+interface Scenarios {
   readonly runScenario: (name: string) => Promise<readonly Violation[]>;
 }
 
@@ -30,17 +22,13 @@ export interface PlantedSimulator {
   readonly scenario: (name: string) => Promise<readonly Violation[]>;
 }
 
-/**
- * Bundles the simulator with the bug, and runs the bundle as a function. An imported module would never
- * be freed, and one process plants all bugs.
- */
+/** Loads the simulator with the bug. */
 export async function plant(bug: Mistake): Promise<PlantedSimulator> {
-  const code = await bundle(join(ROOT, bug.file), await substituted(bug));
-  const module = { exports: {} };
-  const load = compileFunction(code, ["module", "require"], { filename: `planted-${bug.name}.js` });
-  Reflect.apply(load, undefined, [module, createRequire(import.meta.url)]);
-  const { run, runScenario } = module.exports as SimulatorModule;
-  return { run, scenario: runScenario };
+  const load = loaderWith(join(ROOT, bug.file), await substituted(bug));
+  const { run } = load(join(ROOT, "sim/run.ts")) as Pick<PlantedSimulator, "run">;
+  const scenario = (name: string): Promise<readonly Violation[]> =>
+    (load(join(ROOT, "sim/scenarios/index.ts")) as Scenarios).runScenario(name);
+  return { run, scenario };
 }
 
 /** The violations that the recorded finder reports; empty if it no longer finds the bug. */
@@ -54,36 +42,6 @@ export async function findAgain(
     if (violations.length > 0) return violations;
   }
   return [];
-}
-
-async function bundle(changed: string, contents: string): Promise<string> {
-  const { outputFiles } = await build({
-    stdin: { contents: ENTRY, resolveDir: ROOT, loader: "ts" },
-    write: false,
-    bundle: true,
-    packages: "external",
-    keepNames: true,
-    platform: "node",
-    format: "cjs",
-    banner: { js: '"use strict";' },
-    define: {
-      "import.meta.url": JSON.stringify(import.meta.url),
-      "import.meta.dirname": JSON.stringify(import.meta.dirname),
-    },
-    target: `node${process.versions.node}`,
-    logLevel: "silent",
-    plugins: [
-      {
-        name: "planted",
-        setup: (builder) => {
-          builder.onLoad({ filter: /\.ts$/ }, ({ path }) =>
-            path === changed ? { contents, loader: "ts" } : undefined,
-          );
-        },
-      },
-    ],
-  });
-  return outputFiles.map(({ text }) => text).join("");
 }
 
 /** The text of the bug's file with the substitution. */
