@@ -6,6 +6,7 @@ import { BATCH_PREFIX_BYTES, isMarkerBatch, readBatchHeader } from "../../src/ba
 import { FETCH, OFFSET_COMMIT } from "../../src/kafka/messages/index.ts";
 import { startTestServer } from "../../src/testing/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
+import { makeFolder } from "../support/program.ts";
 import { offsetOf, RawProducer, TOPIC } from "./raw-producer.ts";
 
 const start = () => startTestServer({ topics: [TOPIC] });
@@ -85,6 +86,24 @@ test("a fetch waits at an open transaction, and gets past aborted batches with a
   assert.equal(await fetched(reader, 0, { maxBytes: 1 }), "0m", "a made-up marker");
   assert.equal(await fetched(reader, 1, { maxBytes: 1 }), "1m");
   assert.equal(await fetched(reader, 0, { isolationLevel: 0 }), "0 1 2 3m 4m");
+});
+
+test("reads from the disk, also those ahead of the client, keep to the isolation level", async (t) => {
+  const dataDir = makeFolder(t);
+  {
+    await using server = await startTestServer({ topics: [TOPIC], dataDir });
+    using client = await KafkaClient.open(server.kafka);
+    const producer = await RawProducer.start(client, "copier");
+    await producer.send("a", "b", "c", "d", "e", "f");
+    assert.equal(await producer.end("abort"), 0);
+  }
+  await using server = await startTestServer({ dataDir });
+  using client = await KafkaClient.open(server.kafka);
+  const answers: string[] = [];
+  for (const [offset, isolationLevel] of [0, 0, 1, 1, 0, 1].entries()) {
+    answers.push(await fetched(client, offset, { maxBytes: 1, isolationLevel }));
+  }
+  assert.deepEqual(answers, ["0", "1", "2m", "3m", "4", "5m"]);
 });
 
 test("commits of transactions, of a fenced producer and of other groups do not disturb each other", async (t) => {
