@@ -88,6 +88,21 @@ test("an abort that is truncated hides nothing", async () => {
   assert.deepEqual(await rig.read("a/0"), ["0", GAP]);
 });
 
+test("an abort in place of a truncated commit hides only its own transaction in the cache", async () => {
+  const { rig } = await start({ segmentBytesMax: 1e6, tailCacheBytesMax: 1e6 });
+  rig.produce("x", "a/0", 1, 1);
+  rig.end("x", "commit");
+  rig.produce("x", "a/0", 1, 1);
+  await rig.commit();
+  rig.end("x", "commit");
+  rig.produce("x", "a/0", 1, 1);
+  await rig.log.sync();
+  await rig.truncate(rig.log.lastIndex - 1);
+  rig.end("x", "abort");
+  await rig.commit();
+  assert.deepEqual(await rig.read("a/0"), ["0", GAP, GAP, GAP]);
+});
+
 test("no damage to an index or a .side file reveals aborted records of earlier segments", async () => {
   const { disk, rig } = await start();
   rig.produce("x", "a/0");

@@ -4,6 +4,8 @@ import {
   Deque,
   ENTRY_TYPE,
   isEmptiedBatch,
+  isMarkerBatch,
+  isTransactionalBatch,
 } from "../../base/index.ts";
 import type { Entry, Isolation } from "../../base/index.ts";
 import { DEFAULT_PARTITION, offsetsOf, partsIn } from "../format/topic-entry.ts";
@@ -19,13 +21,21 @@ interface CachedBatch {
   readonly to: number;
   readonly batch: Uint8Array;
   readonly partition: CachedPartition;
-  /** Set when the abort of its transaction is committed. */
+  /** Undefined outside of a transaction. */
+  readonly transaction: CachedTransaction | undefined;
+}
+
+/** Shared by the batches and the marker of a transaction in a partition, so that an abort needs no search. */
+interface CachedTransaction {
+  /** Set when the abort is committed. */
   isAborted: boolean;
 }
 
 interface CachedPartition extends PartitionId {
   /** Consecutive batches, oldest first. */
   readonly batches: Deque<CachedBatch>;
+  /** The transactions whose markers have not followed yet, by producer id. */
+  open?: Map<number, CachedTransaction>;
 }
 
 /**
@@ -49,31 +59,31 @@ export class TailCache {
     const { type, index, baseOffset: from, recordCount, payload } = entry;
     if (type === ENTRY_TYPE.records) {
       const to = from + recordCount;
-      this.#add({ index, from, to, batch: payload, partition: this.#default, isAborted: false });
+      const partition = this.#default;
+      this.#add({ index, from, to, batch: payload, partition, transaction: undefined });
     } else {
       for (const part of partsIn(entry)) {
         const { batch } = part;
         const { from, to } = offsetsOf(batch);
+        const partition = this.#partitionFor(part);
         this.#add({
           index,
           from,
           to,
           batch,
-          partition: this.#partitionFor(part),
-          isAborted: false,
+          partition,
+          transaction: transactionOf(batch, partition),
         });
       }
     }
   }
 
+  /** Its entry must have been added. If its marker is not here, neither are its readable batches. */
   abort(range: AbortedRange): void {
     const cached = this.#partition(range)?.batches;
-    if (cached === undefined) return;
-    for (let at = countUpTo(cached, range.from - 1); at < cached.length; at++) {
-      const each = cached.at(at) as CachedBatch;
-      if (each.from >= range.to) return;
-      if (batchProducerId(each.batch) === range.producerId) each.isAborted = true;
-    }
+    const at = cached && find(cached, range.to);
+    const transaction = at === undefined ? undefined : cached?.at(at)?.transaction;
+    if (transaction !== undefined) transaction.isAborted = true;
   }
 
   /**
@@ -95,12 +105,12 @@ export class TailCache {
     let bytes = 0;
     let next = offset;
     for (; at < cached.length; at++) {
-      const { from, to, batch, isAborted } = cached.at(at) as CachedBatch;
+      const { from, to, batch, transaction } = cached.at(at) as CachedBatch;
       // Batches whose records are removed are not here.
       if (from >= limitOffset || from > next) break;
       next = to;
       if (batches.length > 0 && bytes + batch.length > bytesMax) break;
-      batches.push(visibleBatch(batch, isAborted, isolation));
+      batches.push(visibleBatch(batch, transaction?.isAborted === true, isolation));
       bytes += batch.length;
     }
     return batches;
@@ -111,7 +121,10 @@ export class TailCache {
     for (let last = this.#all.peekLast(); last !== undefined; last = this.#all.peekLast()) {
       if (last.index < fromIndex) return;
       this.#all.pop();
-      last.partition.batches.pop();
+      const { batch, partition, transaction } = last;
+      partition.batches.pop();
+      // Without its marker, a transaction is open again.
+      if (transaction !== undefined) partition.open?.set(batchProducerId(batch), transaction);
       this.#removed(last);
     }
   }
@@ -164,6 +177,20 @@ export class TailCache {
     }
     return cached;
   }
+}
+
+/** The transaction of a partition's next batch. A marker ends it. */
+function transactionOf(
+  batch: Uint8Array,
+  partition: CachedPartition,
+): CachedTransaction | undefined {
+  if (!isTransactionalBatch(batch)) return undefined;
+  const open = (partition.open ??= new Map<number, CachedTransaction>());
+  const producerId = batchProducerId(batch);
+  const transaction = open.get(producerId) ?? { isAborted: false };
+  if (isMarkerBatch(batch)) open.delete(producerId);
+  else open.set(producerId, transaction);
+  return transaction;
 }
 
 /** The place of the batch with the record at `offset`. */

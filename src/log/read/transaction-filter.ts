@@ -28,7 +28,7 @@ export function visibleBatch(
   isolation: Isolation | undefined,
 ): Uint8Array {
   if (!isTransactionalBatch(batch) || isolation === "uncommitted") return batch;
-  const isHidden = isAborted || (isolation === undefined && isMarkerBatch(batch));
+  const isHidden = isMarkerBatch(batch) ? isolation === undefined : isAborted;
   return isHidden ? gapInPlaceOf(batch) : batch;
 }
 
