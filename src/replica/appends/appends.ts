@@ -471,7 +471,7 @@ export class Appends {
   roleChanged(): void {
     const { isLeader, isAlone } = this.#consensus;
     if (isLeader) return;
-    this.#timeouts.stop();
+    if (!isAlone) this.#timeouts.stop();
     this.#wasEstablished = false;
     if (!isAlone) this.#ordered.refuseAll(this.notLeader());
     if (this.#queue.unanswered === 0) return;
@@ -512,9 +512,11 @@ export class Appends {
    * entries, unless this one is alone.
    */
   diskFull(error: ProglogError): void {
-    this.#timeouts.stop();
     const refused = notAppended(error);
     const { isAlone, commitIndex } = this.#consensus;
+    this.#timeouts.stop();
+    // A sole voter leads again only for a proposal. Without clients, that is the abort.
+    if (isAlone && !this.#closed) this.#timeouts.watch([]);
     this.#answers.fail(commitIndex, isAlone ? refused : leadershipLost(), refused);
     this.#refusals.fail(refused);
     this.#observer.log("error", "replica.append-failed", { code: error.code });

@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { soleVoter } from "../../base/index.ts";
 import { Log } from "../../log/index.ts";
+import type { Disk } from "../../log/index.ts";
 import type { ReplicaOptions } from "../options.ts";
 import { ProducerTable } from "../producers/producers.ts";
 import { Replica } from "../replica.ts";
@@ -12,6 +13,7 @@ import { fixtureOptions } from "./harness.ts";
 export async function withReplica(
   work: (replica: Replica, log: Log) => Promise<void>,
   options: Partial<ReplicaOptions> = {},
+  disk?: Disk,
 ): Promise<void> {
   const directory = await mkdtemp(join(tmpdir(), "proglog-topics-"));
   const { producers = new ProducerTable(), clock } = options;
@@ -23,6 +25,7 @@ export async function withReplica(
     fsync: false,
     initial: { configuration: soleVoter({ replicaId: 7, name: "one" }), vote: 7 },
     ...(clock !== undefined && { clock }),
+    ...(disk !== undefined && { disk }),
   });
   const replica = await Replica.start({ ...fixtureOptions, log, producers, ...options });
   try {

@@ -16,7 +16,7 @@ export interface TransactionTimeoutsDeps {
  */
 export class TransactionTimeouts {
   readonly #deps: TransactionTimeoutsDeps;
-  /** Undefined unless this replica leads. */
+  /** Undefined unless this replica leads, or is a sole voter whose disk was full. */
   #deadlines: WeakMap<OpenTransaction, number> | undefined;
   #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
 

@@ -12,7 +12,8 @@ import {
   transactionRefusalOf,
 } from "../../base/index.ts";
 import type { AppendOptions, ProducerIdentity, TransactionRefusal } from "../../base/index.ts";
-import type { Log } from "../../log/index.ts";
+import { realDisk } from "../../log/index.ts";
+import type { Disk, Log } from "../../log/index.ts";
 import * as limits from "../limits.ts";
 import type { ReplicaOptions } from "../options.ts";
 import type { Replica } from "../replica.ts";
@@ -79,12 +80,17 @@ class Client {
 function withTopics(
   work: (replica: Replica, log: Log) => Promise<void>,
   options?: Partial<ReplicaOptions>,
+  disk?: Disk,
 ): Promise<void> {
-  return withReplica(async (replica, log) => {
-    await replica.changeTopic({ kind: "create", name: "orders" });
-    await replica.changeTopic({ kind: "create", name: "stock", partitions: 2 });
-    await work(replica, log);
-  }, options);
+  return withReplica(
+    async (replica, log) => {
+      await replica.changeTopic({ kind: "create", name: "orders" });
+      await replica.changeTopic({ kind: "create", name: "stock", partitions: 2 });
+      await work(replica, log);
+    },
+    options,
+    disk,
+  );
 }
 
 /** What a native reader gets. */
@@ -355,6 +361,35 @@ test("on a full disk, an open transaction can end, and nothing else is appended"
     await rejects(client.init(), "RESOURCE_EXHAUSTED", true);
     assert.deepEqual(await visible(replica), ["a"]);
   }));
+
+test("after a failed write, a sole voter aborts an expired transaction without a further append", () => {
+  const clock = new FakeClock();
+  let isFull = false;
+  const open: Disk["open"] = async (path, mode) => {
+    const file = await realDisk.open(path, mode);
+    const write = file.write.bind(file);
+    const error = Object.assign(new Error("ENOSPC: write"), { code: "ENOSPC" });
+    file.write = (bytes, position) => (isFull ? Promise.reject(error) : write(bytes, position));
+    return file;
+  };
+  return withTopics(
+    async (replica) => {
+      const client = await new Client(replica, 2).init();
+      await client.send("a", 0);
+      await replica.append({ value: bytesOf("behind") }, { to: ORDERS });
+      isFull = true;
+      await rejects(client.end("commit"), "RESOURCE_EXHAUSTED", true);
+      isFull = false;
+      await new Promise<void>((resolve) => {
+        replica.recordsAt(ORDERS)?.onCommit(resolve);
+        clock.advance(TIMEOUT_MS);
+      });
+      assert.deepEqual(await visible(replica), ["behind"]);
+    },
+    { clock },
+    { ...realDisk, open },
+  );
+});
 
 for (const use of ["a transactional id", "a gap batch"]) {
   test(`${use} raises the feature level, once all servers support it`, () => {
