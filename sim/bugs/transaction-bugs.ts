@@ -76,8 +76,8 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "timeouts-lost-at-election",
     file: "src/replica/transactions/timeouts.ts",
-    find: "this.#deadlines === undefined ? this.#deps.log.topics.transactions.open : opening;",
-    replace: "opening;",
+    find: "isInherited ? log.topics.transactions.open : opening",
+    replace: "opening",
     why: "a new leader does not abort the transactions of vanished producers",
   },
   {
