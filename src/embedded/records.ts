@@ -101,7 +101,7 @@ export abstract class EmbeddedRecords {
     const [batch] = offset < stableOffset ? await this.#read(found, offset, options) : [];
     const cursor = batch && (await openBatch(batch));
     cursor?.skipTo(offset);
-    // Batches that Kafka's tools have copied into a topic may have no record at some offsets.
+    // The offsets of markers and aborted records have no record.
     if (cursor?.next() === true && cursor.offset === offset) return plainRecord(cursor, this.#of);
     throw offsetOutOfRange(offset, { lowestOffset, highWatermark });
   }

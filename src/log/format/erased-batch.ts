@@ -50,7 +50,7 @@ const largeResults = new Map<string, Uint8Array | undefined>();
 
 /**
  * The batch without the content of the records in `ranges`, which are sorted and do not touch; the
- * same array if they have none. A marker stays, because clients parse its key. Each of them keeps its offset and time, and has neither key nor value
+ * same array if they have none. Each of them keeps its offset and time, and has neither key nor value
  * nor headers. It therefore never becomes larger, so that a batch without compression does not
  * either. Compressed batches are compressed again, always with gzip, which every client supports.
  *
@@ -69,7 +69,10 @@ export async function eraseRecords(
   return replaceRecords(batch, concatBytes(pieces), BATCH_ATTRIBUTES.erased | BATCH_CODEC.none);
 }
 
-/** Whether a batch has records of a client. Emptied batches and gap batches are only a header. */
+/**
+ * Whether a batch has records of a client. Emptied batches and gap batches are only a header. A marker
+ * stays, because clients parse its key.
+ */
 export function isErasable(batch: Uint8Array): boolean {
   return batch.length > BATCH_OVERHEAD_BYTES && !isMarkerBatch(batch);
 }
