@@ -4,6 +4,7 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { describe, test } from "node:test";
 import { format, resolveConfig } from "prettier";
+import { run } from "../run.ts";
 import { BUGS, findAgain, MISTAKES, plant } from "./index.ts";
 import { bugTable } from "./table.ts";
 
@@ -11,14 +12,19 @@ describe("planted bugs", () => {
   for (const bug of BUGS) {
     test(`${bug.name} is found`, async () => {
       const simulator = await plant(bug);
-      const violations = await findAgain(simulator, bug.foundBy);
-      assert.notDeepEqual(
-        violations,
-        [],
-        "`npx tsx sim/bugs/record.ts` searches for another finder",
-      );
+      const found = await findAgain(simulator, bug.foundBy);
+      assert.ok(found, "`npx tsx sim/bugs/record.ts` searches for another finder");
     });
   }
+
+  // After the bugs, which share modules with this run and must not have left anything in them.
+  test("a substitution without an effect does not change a run", async () => {
+    const options = { subject: "replica", seed: 1, replicas: 3, minutes: 0.1 } as const;
+    const bug = BUGS.find(({ name }) => name === "double-vote");
+    assert.ok(bug);
+    const simulator = await plant({ ...bug, replace: bug.find });
+    assert.deepEqual(await simulator.run(options), await run(options));
+  });
 
   test("every bug has a finder and a unique name", () => {
     const names = MISTAKES.map(({ name }) => name);

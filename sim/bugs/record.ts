@@ -21,14 +21,11 @@ import { findAgain, plant } from "./workshop.ts";
 const PAGE = join(import.meta.dirname, "../../docs/planted-bugs.md");
 const TABLE = /\| bug [^]*?\n(?=\n|$)/;
 
-async function stillFinds(mistake: Mistake, finder: Finder): Promise<boolean> {
-  const simulator = await plant(mistake);
-  return (await findAgain(simulator, finder)).length > 0;
-}
-
 async function finderOf(mistake: Mistake, cpuSecondsMax: number): Promise<Finder | undefined> {
   const known = FOUND_BY[mistake.name];
-  if (known !== undefined && (await stillFinds(mistake, known))) return known;
+  // A later seed replaces the recorded one, so that the test needs one run for each bug.
+  const again = known && (await findAgain(await plant(mistake), known));
+  if (again !== undefined) return again;
   const found = await sweep(mistake, cpuSecondsMax);
   if (found === undefined) {
     process.stdout.write(`${mistake.name}: not found\n`);

@@ -31,17 +31,19 @@ export async function plant(bug: Mistake): Promise<PlantedSimulator> {
   return { run, scenario };
 }
 
-/** The violations that the recorded finder reports; empty if it no longer finds the bug. */
+/** The recorded finder, or one with a later seed, if it still finds the bug. */
 export async function findAgain(
   simulator: PlantedSimulator,
   finder: Finder,
-): Promise<readonly Violation[]> {
-  if (finder.by === "scenario") return simulator.scenario(finder.name);
+): Promise<Finder | undefined> {
+  if (finder.by === "scenario") {
+    return (await simulator.scenario(finder.name)).length > 0 ? finder : undefined;
+  }
   for (let seed = finder.seed; seed < finder.seed + SEEDS_MAX; seed++) {
     const { violations } = await simulator.run({ ...finder, seed });
-    if (violations.length > 0) return violations;
+    if (violations.length > 0) return { ...finder, seed };
   }
-  return [];
+  return undefined;
 }
 
 /** The text of the bug's file with the substitution. */

@@ -148,7 +148,7 @@ export class TransactionsRun {
     }
   }
 
-  /** K5. Each election starts the timeouts again. */
+  /** K5. After an election, the wait begins again. */
   async awaitTimeouts(): Promise<void> {
     const { stage, play } = this;
     const { cluster, ledger, mixture } = stage;
