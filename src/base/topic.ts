@@ -90,7 +90,7 @@ export interface TopicTotals extends Omit<TopicInfo, "partitions"> {
   /** The server stores its own state there, and clients cannot change it. */
   readonly isInternal: boolean;
   readonly partitions: number;
-  /** The offsets that can be read. */
+  /** The records that can be read. Markers and aborted records are left out, in part by an estimate. */
   readonly records: number;
   /** The offsets that were ever assigned. Two of them give the rate of appends. */
   readonly appendedRecords: number;

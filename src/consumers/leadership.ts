@@ -6,7 +6,7 @@ import { ActiveGroups } from "./active-groups.ts";
 import type { Answer, Call } from "./call.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
-import { lagOf, topicOf } from "./progress.ts";
+import { topicOf, workerLagOf } from "./progress.ts";
 import { Reporter } from "./reporter.ts";
 import { Rewriter } from "./rewriter.ts";
 import { Round } from "./round.ts";
@@ -209,7 +209,7 @@ export class Leadership {
   #settleOf({ call, group, offered, repeated }: Answer, lags: Map<Group, number>): () => void {
     let lagRecords = 0;
     if (group !== undefined) {
-      lagRecords = lags.get(group) ?? lagOf(this.#options.deps.topics, group);
+      lagRecords = lags.get(group) ?? workerLagOf(this.#options.deps.topics, group);
       lags.set(group, lagRecords);
     }
     const topicEpoch = topicEpochOf(call.topicId);

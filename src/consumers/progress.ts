@@ -14,8 +14,18 @@ import type { ActiveGroups } from "./active-groups.ts";
 import { deadTopicOf } from "./dead-letter.ts";
 import * as limits from "./limits.ts";
 
+/**
+ * The lag for a worker, which ends at 0 unless it follows the topic. Before an open transaction, the
+ * count can be too low, so the cursors must have got there.
+ */
+export function workerLagOf(topics: Topics, group: Group): number {
+  const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
+    stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
+  return lagOf(topics, group) || Number(partitionsOf(topics, group).some(isUnsure));
+}
+
 /** The unfinished records, with those of a redrive. */
-export function lagOf(topics: Topics, group: Group): number {
+function lagOf(topics: Topics, group: Group): number {
   let lag = 0;
   for (const [partition, log] of partitionsOf(topics, group).entries()) {
     lag += lagIn(topics, group.partitions[partition], log);

@@ -41,7 +41,7 @@ export async function listTotals(
 ): Promise<TopicTotalsPage> {
   const { found, more } = await findPage(from.listed.sorted, request, access, 0);
   const ids = new TopicIds(from.servers().clusterId);
-  const topics = found.map((topic) => totalsOf(topic, ids));
+  const topics = found.map((topic) => totalsOf(from, topic, ids));
   const isWanted = DEFAULT_TOPIC > request.after && DEFAULT_TOPIC.startsWith(request.prefix);
   const at = firstIndex(found, (name) => name > DEFAULT_TOPIC);
   const isOnLaterPage = more && at === found.length;
@@ -121,12 +121,13 @@ function textBytes({ name, settings }: ListedTopic): number {
   return TOPIC_BYTES + name.length + text;
 }
 
-function totalsOf(topic: ListedTopic, ids: TopicIds): TopicTotals {
+function totalsOf(from: Topics, topic: ListedTopic, ids: TopicIds): TopicTotals {
   let records = 0;
   let appendedRecords = 0;
   let sizeBytes = 0;
-  for (const { lowestOffset, nextOffset, appendedBytes, removedBytes } of topic.partitions) {
-    records += nextOffset - lowestOffset;
+  for (const [partition, each] of topic.partitions.entries()) {
+    const { lowestOffset, nextOffset, appendedBytes, removedBytes } = each;
+    records += from.countRecords({ topicId: topic.id, partition }, lowestOffset);
     appendedRecords += nextOffset;
     sizeBytes += Math.max(0, appendedBytes - removedBytes);
   }

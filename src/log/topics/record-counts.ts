@@ -8,9 +8,9 @@ import type { Partition, TopicTable } from "./topic-table.ts";
  * Counts the records in a range of offsets without reading them, for the lag of groups. The table has
  * only the number of a partition's hidden offsets. This remembers where they are, in memory.
  *
- * The count is 0 after the last record, and never before it. In between it is an estimate for aborted
- * records that lie between other ones, and for offsets from before the start of the server or beyond
- * `limits.hiddenPointsMax`.
+ * The count is an estimate for aborted records that lie between other ones, and for offsets from before
+ * the start of the server or beyond `limits.hiddenPointsMax`. Even then it is 0 exactly after the last
+ * record, unless that is behind an open transaction.
  */
 export class RecordCounts {
   readonly #table: TopicTable;
@@ -28,7 +28,9 @@ export class RecordCounts {
     if (partition === undefined || from >= end) return 0;
     if (counts === undefined) return end - from;
     const curve = this.#curves.get(partition) ?? this.#newCurve(partition);
-    return Math.max(1, end - from - (curve.at(end) - curve.at(from)));
+    // Before an open transaction, the table does not tell where the last record is.
+    const least = end === partition.stableOffset && end < counts.visibleEnd ? 0 : 1;
+    return Math.max(least, end - from - (curve.at(end) - curve.at(from)));
   }
 
   /** Call it before the table applies an entry that may have markers or gap batches. */
