@@ -8,7 +8,7 @@ import { connect } from "../browser/index.ts";
 import { startTestServer } from "../testing/index.ts";
 
 test("an operator finds the transaction that holds readers back, and aborts it", async () => {
-  await using server = await startTestServer({ topics: [TOPIC] });
+  await using server = await startTestServer({ topics: [TOPIC, "other"] });
   using client = await KafkaClient.open(server.kafka);
   const run = (...args: string[]) => runCli(["transaction", ...args, "--address", server.address]);
   const page = connect(server.httpUrl);
@@ -22,6 +22,9 @@ test("an operator finds the transaction that holds readers back, and aborts it",
   assert.match(stdout, new RegExp(`^transactional id .*\ntransfer .* ${TOPIC}/0 at 1\n.* at 2\n$`));
   assert.ok(!stdout.includes("\u001b"));
   assert.match((await run("list", "--topic", "other")).stdout, /^there are no open .* in other/);
+  const missing = await run("list", "--topic", "missing");
+  assert.notEqual(missing.code, 0);
+  assert.match(missing.stderr, /there is no topic "missing"/);
   const { transactions, total } = await page.openTransactions({ limit: 1 });
   const [oldest] = transactions;
   assert.deepEqual([transactions.length, total, oldest?.transactionalId], [1, 2, "transfer"]);

@@ -2,7 +2,13 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { ReplyAction } from "./action.ts";
-import { changedPartitionsIn, decodeEntry } from "./entry-codec.ts";
+import {
+  changedPartitionsIn,
+  decodeEntry,
+  encodeDeletedEntry,
+  encodeOffsetsEntry,
+  ownerChange,
+} from "./entry-codec.ts";
 import * as limits from "./limits.ts";
 import { GroupTable } from "./table.ts";
 import { Lab } from "./testing/lab.ts";
@@ -45,10 +51,14 @@ describe("commits", () => {
     assert.deepEqual(kinds, ["offsets", "offsets", "group"]);
   });
 
-  test("those of a transaction are only checked, and their entry has the owner of a new group", () => {
+  test("those of a transaction are only checked, and their entry creates a deleted group with its owner", () => {
     const lab = new Lab();
     const request = { kind: "commit", request: 1, version: 3, isTransactional: true } as const;
     const sender = { memberId: "", instanceId: null, generationId: -1 };
+    lab.table.apply({
+      payload: encodeOffsetsEntry("g", [ownerChange("alice"), offset], 2),
+      appendedAt: 1,
+    });
     const actions = lab.groups.handle(
       "g",
       { ...request, ...sender, offsets: [offset] },
@@ -59,6 +69,7 @@ describe("commits", () => {
     assert.deepEqual(others, []);
     assert.ok(body.kind === "commit" && body.entry !== undefined);
     assert.deepEqual(changedPartitionsIn(body.entry), [offset]);
+    lab.table.apply({ payload: encodeDeletedEntry("g"), appendedAt: 1 });
     lab.table.apply({ payload: body.entry, appendedAt: 1 });
     assert.deepEqual([lab.table.owner("g"), lab.table.offset("g", offset)?.offset], ["alice", 5]);
   });

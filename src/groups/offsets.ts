@@ -44,10 +44,9 @@ export function commit(group: GroupContext, event: CommitEvent): void {
  * The entry for a transaction. It reserves no room: the limit of open transactions bounds how far their
  * commits can exceed a share.
  */
-function entryOf({ id, owner, host }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
-  // A group that this entry creates has no other entry for its owner.
-  const isStored = owner === "" || host.table.owner(id) === owner;
-  const all = isStored ? changes : [ownerChange(owner), ...changes];
+function entryOf({ id, owner }: GroupContext, changes: readonly OffsetChange[]): Uint8Array {
+  // The commit can create the group, also one that has been deleted or forgotten meanwhile.
+  const all = owner === "" ? changes : [ownerChange(owner), ...changes];
   return encodeOffsetsEntry(id, all, all.length);
 }
 

@@ -253,6 +253,7 @@ const ROWS: Record<
         }),
       ),
       listing("topic", "read"),
+      asking(kafka.DESCRIBE_PRODUCERS, 0, { topics: [{ name: "orders", partitionIndexes: [0] }] }),
       asking(kafka.FETCH, 4, {
         maxWaitMs: 0,
         minBytes: 0,
@@ -283,7 +284,6 @@ const ROWS: Record<
       }),
       asking(kafka.DESCRIBE_CONFIGS, 1, { resources: [resource] }),
       asking(kafka.DESCRIBE_LOG_DIRS, 1, { topics: null }, "orders"),
-      asking(kafka.DESCRIBE_PRODUCERS, 0, { topics: [{ name: "orders", partitionIndexes: [0] }] }),
     ],
   },
   administerTopic: {

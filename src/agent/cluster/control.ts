@@ -7,7 +7,13 @@ import type {
   ControlResponse,
   RetentionSettings,
 } from "../../api/index.ts";
-import { membersOf, ProglogError, retentionOf, systemClock } from "../../base/index.ts";
+import {
+  membersOf,
+  ProglogError,
+  retentionOf,
+  systemClock,
+  unknownTopic,
+} from "../../base/index.ts";
 import type {
   ArchiveStatus,
   Clock,
@@ -125,8 +131,14 @@ export class AgentControl implements ClusterControl {
     DeleteGroup: (request, access) => this.#groups.delete(request, access),
     RedriveGroup: (request, access) => this.#groups.redrive(request, access),
     SkipRecord: (request, access) => this.#groups.skip(request, access),
-    ListTransactions: (request) =>
-      listOpen(this.#deps.replica.transactions.list("open"), request, this.#clock.now()),
+    ListTransactions: (request) => {
+      const { transactions, topicTable } = this.#deps.replica;
+      const { inTopic: topic } = request;
+      const isMissing =
+        topic !== "" && partitionNamed(topicTable, { topic, partition: 0 }) === undefined;
+      if (isMissing) throw unknownTopic(topic);
+      return listOpen(transactions.list("open"), request, this.#clock.now());
+    },
     AbortTransaction: async (request) => ({
       aborted: await this.#deps.replica.transactions.abort(request, {}),
     }),

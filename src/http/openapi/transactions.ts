@@ -52,7 +52,7 @@ const listTransactions = operation("listTransactions", {
     inQuery("limit", "At most this number of transactions.", ref("Offset")),
   ],
   content: json("Transactions"),
-  errors: LEADER_ERRORS,
+  errors: { ...LEADER_ERRORS, 404: "There is no such topic." },
 });
 
 const abortTransaction = operation("abortTransaction", {

@@ -209,7 +209,7 @@ const KAFKA: Readonly<Record<KafkaApiName, Operation>> = {
   // For the client's own ids. With `monitor`, it sees all.
   DescribeTransactions: "createProducer",
   ListTransactions: "createProducer",
-  DescribeProducers: "describeTopic",
+  DescribeProducers: "consume",
   Fetch: "consume",
   ListOffsets: "describeTopic",
   OffsetForLeaderEpoch: "describeTopic",
