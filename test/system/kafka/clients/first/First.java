@@ -2,6 +2,7 @@ import java.time.Duration;
 import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
+import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.regex.Pattern;
@@ -36,7 +37,7 @@ public class First {
 
       try (var consumer = consumer(settings, name, "earliest")) {
         consumer.subscribe(List.of(topic));
-        report("read", read(consumer));
+        report("read", read(consumer, VALUES.size()));
         var group = admin.describeConsumerGroups(List.of(name)).all().get().get(name);
         report("group", List.of(group.groupState().toString(), "" + group.members().size()));
       }
@@ -47,11 +48,40 @@ public class First {
       admin.alterConsumerGroupOffsets(name, Map.of(partition, new OffsetAndMetadata(earliest.offset()))).all().get();
       try (var consumer = consumer(settings, name, "latest")) {
         consumer.subscribe(Pattern.compile(name + "-ord.*"));
-        report("read again", read(consumer));
+        report("read again", read(consumer, VALUES.size()));
       }
 
       admin.deleteTopics(List.of(topic)).all().get();
       report("topics after delete", admin.listTopics().names().get());
+    }
+    transform(settings, name + "-upper");
+  }
+
+  private static void transform(Map<String, Object> common, String name) {
+    var settings = new HashMap<>(common);
+    settings.put("transactional.id", name);
+    settings.put("enable.auto.commit", false);
+    settings.put("isolation.level", "read_committed");
+    try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
+        var consumer = consumer(settings, name, "earliest")) {
+      producer.initTransactions();
+      consumer.subscribe(List.of("existing"));
+      for (int left = VALUES.size(); left > 0; ) {
+        for (var record : consumer.poll(Duration.ofSeconds(1))) {
+          producer.beginTransaction();
+          producer.send(new ProducerRecord<>(name, record.value().toUpperCase(Locale.ROOT)));
+          producer.flush();
+          var next = Map.of(new TopicPartition(record.topic(), 0), new OffsetAndMetadata(record.offset() + 1));
+          producer.sendOffsetsToTransaction(next, consumer.groupMetadata());
+          if (record.value().equals("second")) producer.commitTransaction();
+          else producer.abortTransaction();
+          left--;
+        }
+      }
+    }
+    try (var consumer = consumer(settings, name + "-reader", "earliest")) {
+      consumer.subscribe(List.of(name));
+      report("read committed", read(consumer, 1));
     }
   }
 
@@ -62,9 +92,9 @@ public class First {
     return new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer());
   }
 
-  private static List<String> read(KafkaConsumer<String, String> consumer) {
+  private static List<String> read(KafkaConsumer<String, String> consumer, int count) {
     var values = new ArrayList<String>();
-    while (values.size() < VALUES.size()) {
+    while (values.size() < count) {
       for (var record : consumer.poll(Duration.ofSeconds(1))) values.add(record.value());
     }
     return values;

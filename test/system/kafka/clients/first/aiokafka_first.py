@@ -13,6 +13,27 @@ async def read(consumer):
     return [(await consumer.getone()).value.decode() for _ in VALUES]
 
 
+async def transform(servers, name):
+    settings = {
+        "bootstrap_servers": servers,
+        "auto_offset_reset": "earliest",
+        "enable_auto_commit": False,
+        "isolation_level": "read_committed",
+    }
+    async with (
+        AIOKafkaProducer(bootstrap_servers=servers, transactional_id=name) as producer,
+        AIOKafkaConsumer("existing", **settings, group_id=name) as consumer,
+    ):
+        for _ in VALUES:
+            record = await consumer.getone()
+            await producer.begin_transaction()
+            await producer.send_and_wait(name, record.value.upper())
+            await producer.send_offsets_to_transaction({TopicPartition(record.topic, 0): record.offset + 1}, name)
+            await (producer.commit_transaction() if record.value == b"second" else producer.abort_transaction())
+    async with AIOKafkaConsumer(name, **settings) as consumer:
+        print("read committed:", (await consumer.getone()).value.decode())
+
+
 async def main(servers, name):
     topic = f"{name}-orders"
     partition = TopicPartition(topic, 0)
@@ -47,6 +68,7 @@ async def main(servers, name):
     await admin.delete_topics([topic])
     print("topics after delete:", *await admin.list_topics())
     await admin.close()
+    await transform(servers, f"{name}-upper")
 
 
 asyncio.run(main(*sys.argv[1:]))

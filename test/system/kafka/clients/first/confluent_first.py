@@ -12,14 +12,15 @@ topic = f"{name}-orders"
 settings = {"bootstrap.servers": servers}
 
 
+def receive(consumer):
+    message = consumer.poll()
+    if message.error():
+        raise KafkaException(message.error())
+    return message
+
+
 def read(consumer):
-    values = []
-    while len(values) < len(VALUES):
-        message = consumer.poll()
-        if message.error():
-            raise KafkaException(message.error())
-        values.append(message.value().decode())
-    return values
+    return [receive(consumer).value().decode() for _ in VALUES]
 
 
 admin = AdminClient(settings)
@@ -51,3 +52,26 @@ consumer.close()
 
 admin.delete_topics([topic])[topic].result()
 print("topics after delete:", *admin.list_topics().topics)
+
+upper = f"{name}-upper"
+reading = {**settings, "auto.offset.reset": "earliest", "enable.auto.commit": False}
+producer = Producer({**settings, "transactional.id": upper})
+producer.init_transactions()
+consumer = Consumer({**reading, "group.id": upper})
+consumer.subscribe(["existing"])
+for _ in VALUES:
+    message = receive(consumer)
+    producer.begin_transaction()
+    producer.produce(upper, message.value().upper())
+    producer.flush()
+    after = TopicPartition(message.topic(), 0, message.offset() + 1)
+    producer.send_offsets_to_transaction([after], consumer.consumer_group_metadata())
+    if message.value() == b"second":
+        producer.commit_transaction()
+    else:
+        producer.abort_transaction()
+consumer.close()
+consumer = Consumer({**reading, "group.id": f"{upper}-reader"})
+consumer.subscribe([upper])
+print("read committed:", receive(consumer).value().decode())
+consumer.close()

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 
@@ -52,6 +53,35 @@ func runFranz(servers, name string) {
 
 	must(admin.DeleteTopic(ctx, topic))
 	report("topics after delete", topics()...)
+	transformFranz(ctx, seeds, name+"-upper")
+}
+
+func transformFranz(ctx context.Context, seeds kgo.Opt, name string) {
+	committed := kgo.FetchIsolationLevel(kgo.ReadCommitted())
+	session := must(kgo.NewGroupTransactSession(
+		seeds,
+		committed,
+		kgo.TransactionalID(name),
+		kgo.ConsumerGroup(name),
+		kgo.ConsumeTopics(existing),
+	))
+	defer session.Close()
+	for range values {
+		fetches := session.PollRecords(ctx, 1)
+		fail(fetches.Err())
+		record := fetches.Records()[0]
+		fail(session.Begin())
+		fail(session.ProduceSync(ctx, &kgo.Record{Topic: name, Value: bytes.ToUpper(record.Value)}).FirstErr())
+		must(session.End(ctx, string(record.Value) == "second"))
+		// After an abort, the session would read the record again.
+		next := kgo.EpochOffset{Epoch: -1, Offset: record.Offset + 1}
+		session.Client().SetOffsets(map[string]map[int32]kgo.EpochOffset{existing: {0: next}})
+	}
+	consumer := must(kgo.NewClient(seeds, committed, kgo.ConsumeTopics(name)))
+	defer consumer.Close()
+	fetches := consumer.PollRecords(ctx, 1)
+	fail(fetches.Err())
+	report("read committed", string(fetches.Records()[0].Value))
 }
 
 func readFranz(ctx context.Context, consumer *kgo.Client) (read []string) {

@@ -27,6 +27,22 @@ async function consume(step, subscription) {
   return consumer;
 }
 
+/** Passes the first messages of a topic to `work`, and commits no offset. */
+async function handle(topic, groupId, count, work) {
+  const consumer = kafka.consumer({ groupId, maxWaitTimeInMs: 100 });
+  await consumer.connect();
+  await consumer.subscribe({ topics: [topic], fromBeginning: true });
+  let left = count;
+  await new Promise((resolve, reject) => {
+    const eachMessage = async (payload) => {
+      await Promise.resolve(work(payload)).catch(reject);
+      if (--left === 0) resolve();
+    };
+    consumer.run({ autoCommit: false, eachMessage }).catch(reject);
+  });
+  await consumer.disconnect();
+}
+
 const admin = kafka.admin();
 await admin.connect();
 report("topics", await admin.listTopics());
@@ -54,3 +70,19 @@ await byPattern.disconnect();
 await admin.deleteTopics({ topics: [topic] });
 report("topics after delete", await admin.listTopics());
 await admin.disconnect();
+
+const upper = `${groupId}-upper`;
+const transactional = kafka.producer({ transactionalId: upper, maxInFlightRequests: 1 });
+await transactional.connect();
+await handle("existing", upper, VALUES.length, async ({ topic, partition, message }) => {
+  const value = String(message.value);
+  const transaction = await transactional.transaction();
+  await transaction.send({ topic: upper, messages: [{ value: value.toUpperCase() }] });
+  const partitions = [{ partition, offset: `${Number(message.offset) + 1}` }];
+  await transaction.sendOffsets({ consumerGroupId: upper, topics: [{ topic, partitions }] });
+  await (value === "second" ? transaction.commit() : transaction.abort());
+});
+await transactional.disconnect();
+await handle(upper, `${upper}-reader`, 1, ({ message }) => {
+  report("read committed", [message.value]);
+});

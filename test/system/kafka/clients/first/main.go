@@ -8,6 +8,8 @@ import (
 	"strings"
 )
 
+const existing = "existing"
+
 var values = []string{"first", "second", "third"}
 
 var programs = map[string]func(servers, name string){

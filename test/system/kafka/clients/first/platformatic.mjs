@@ -49,3 +49,25 @@ await again.close(true);
 await admin.deleteTopics({ topics: [topic] });
 report("topics after delete", await admin.listTopics());
 await admin.close();
+
+const upper = `${groupId}-upper`;
+const transactional = new Producer({ ...settings, idempotent: true, transactionalId: upper });
+const reading = { mode: "earliest", autocommit: false };
+const input = new Consumer({ ...settings, groupId: upper, maxWaitTime: 100 });
+for await (const message of await input.consume({ topics: ["existing"], ...reading })) {
+  const value = String(message.value);
+  const transaction = await transactional.beginTransaction();
+  await transaction.send({ messages: [{ topic: upper, value: Buffer.from(value.toUpperCase()) }] });
+  await transaction.addConsumer(input);
+  await transaction.addOffset(message);
+  await (value === "second" ? transaction.commit() : transaction.abort());
+  if (value === VALUES.at(-1)) break;
+}
+await input.close(true);
+await transactional.close();
+const output = new Consumer({ ...settings, groupId: `${upper}-reader`, maxWaitTime: 100 });
+for await (const message of await output.consume({ topics: [upper], ...reading })) {
+  report("read committed", [message.value]);
+  break;
+}
+await output.close(true);

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"maps"
@@ -43,6 +44,36 @@ func runSarama(servers, name string) {
 
 	fail(admin.DeleteTopic(topic))
 	report("topics after delete", topics()...)
+	transformSarama(brokers, name+"-upper")
+}
+
+func transformSarama(brokers []string, name string) {
+	config := sarama.NewConfig()
+	config.Consumer.IsolationLevel = sarama.ReadCommitted
+	config.Net.MaxOpenRequests = 1
+	config.Producer.Idempotent = true
+	config.Producer.RequiredAcks = sarama.WaitForAll
+	config.Producer.Return.Successes = true
+	config.Producer.Transaction.ID = name
+	producer := must(sarama.NewSyncProducer(brokers, config))
+	defer producer.Close()
+	consumer := must(sarama.NewConsumer(brokers, config))
+	input := must(consumer.ConsumePartition(existing, 0, sarama.OffsetOldest))
+	for range values {
+		record := <-input.Messages()
+		fail(producer.BeginTxn())
+		upper := sarama.ByteEncoder(bytes.ToUpper(record.Value))
+		_, _, err := producer.SendMessage(&sarama.ProducerMessage{Topic: name, Value: upper})
+		fail(err)
+		fail(producer.AddMessageToTxn(record, name, nil))
+		if string(record.Value) == "second" {
+			fail(producer.CommitTxn())
+		} else {
+			fail(producer.AbortTxn())
+		}
+	}
+	output := must(consumer.ConsumePartition(name, 0, sarama.OffsetOldest))
+	report("read committed", string((<-output.Messages()).Value))
 }
 
 func resetSarama(brokers []string, group, topic string) {

@@ -31,6 +31,22 @@ async function consume(step, subscription, fromBeginning) {
   return consumer;
 }
 
+/** Passes the first messages of a topic to `work`, and commits no offset. */
+async function handle(topic, groupId, count, work) {
+  const consumer = kafka.consumer({ kafkaJS: { groupId, fromBeginning: true, autoCommit: false } });
+  await consumer.connect();
+  await consumer.subscribe({ topics: [topic] });
+  let left = count;
+  await new Promise((resolve, reject) => {
+    const eachMessage = async (payload) => {
+      await Promise.resolve(work(payload, consumer)).catch(reject);
+      if (--left === 0) resolve();
+    };
+    consumer.run({ eachMessage }).catch(reject);
+  });
+  await consumer.disconnect();
+}
+
 const admin = kafka.admin();
 await admin.connect();
 report("topics", await admin.listTopics());
@@ -62,3 +78,19 @@ await byPattern.disconnect();
 await admin.deleteTopics({ topics: [topic] });
 report("topics after delete", await admin.listTopics());
 await admin.disconnect();
+
+const upper = `${groupId}-upper`;
+const transactional = kafka.producer({ kafkaJS: { transactionalId: upper } });
+await transactional.connect();
+await handle("existing", upper, VALUES.length, async ({ topic, partition, message }, consumer) => {
+  const value = String(message.value);
+  const transaction = await transactional.transaction();
+  await transaction.send({ topic: upper, messages: [{ value: value.toUpperCase() }] });
+  const partitions = [{ partition, offset: `${Number(message.offset) + 1}` }];
+  await transaction.sendOffsets({ consumer, topics: [{ topic, partitions }] });
+  await (value === "second" ? transaction.commit() : transaction.abort());
+});
+await transactional.disconnect();
+await handle(upper, `${upper}-reader`, 1, ({ message }) => {
+  report("read committed", [message.value]);
+});
