@@ -8,6 +8,7 @@ import { KafkaProgram, needsClients } from "../kafka/kafka-clients.ts";
 import { GroupRun } from "../kafka/kafka-group-run.ts";
 import { ACKNOWLEDGEMENTS, startLoad, stopLoad } from "../kafka/kafka-leader-kills.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
+import { assertNoTransactions, readDuringTransactions } from "./upgrade-transactions.ts";
 import { installRelease, PRESENT, replaceAll, VersionClient } from "./upgrade.ts";
 
 /** Small segments, so that each version opens finished ones of the other. */
@@ -79,8 +80,15 @@ test(
       assert.equal(error.details["servers"]?.split(",").length, rest.length, error.message);
     };
 
-    await replaceAll(cluster, PRESENT, progress, refuseConsumers);
-    await replaceAll(cluster, released, progress, administer);
+    // A transaction would raise it too. On the way back, the leader has the present version.
+    await replaceAll(cluster, PRESENT, progress, async (at, rest) => {
+      await refuseConsumers(at, rest);
+      if (rest.length > 0) await assertNoTransactions(cluster);
+    });
+    await replaceAll(cluster, released, progress, async (at, rest) => {
+      await administer(at);
+      if (rest.length > 0) await assertNoTransactions(cluster);
+    });
 
     await Promise.all([old.finish(), present.finish(), stopLoad(program, cluster, "orders")]);
     const count = await group.complete();
@@ -99,5 +107,10 @@ test(
         assert.deepEqual(values, [null, name], `server ${at}`);
       }
     }
+
+    await t.test("after the upgrade, clients of 0.2.0 read only committed records", async () => {
+      await replaceAll(cluster, PRESENT, () => Promise.resolve());
+      await readDuringTransactions(cluster, released);
+    });
   },
 );
