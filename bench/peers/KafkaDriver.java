@@ -4,9 +4,13 @@ import java.io.InputStreamReader;
 import java.net.InetSocketAddress;
 import java.net.Socket;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.Callable;
+import java.util.concurrent.ExecutorService;
+import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicReference;
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
@@ -33,6 +37,7 @@ public final class KafkaDriver {
   private static final byte[][] POOL = new byte[VALUES][];
   private static final byte[][] LINES = new byte[VALUES][];
   private static final Map<String, KafkaProducer<byte[], byte[]>> producers = new HashMap<>();
+  private static final ExecutorService threads = Executors.newCachedThreadPool();
 
   public static void main(String[] args) throws IOException {
     for (int n = 0; n < VALUES; n++) POOL[n] = value(n);
@@ -56,7 +61,11 @@ public final class KafkaDriver {
     String topic = words[2];
     switch (words[0]) {
       case "create":
-        return create(address, topic, Boolean.parseBoolean(words[3]));
+        return create(address, topic, Boolean.parseBoolean(words[3]), Integer.parseInt(words[4]));
+      case "commit":
+        return commit(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
+      case "committed":
+        return committed(address, topic, Integer.parseInt(words[3]));
       case "produce":
         return produce(address, topic, Integer.parseInt(words[3]), Integer.parseInt(words[4]));
       case "read":
@@ -71,9 +80,10 @@ public final class KafkaDriver {
     }
   }
 
-  private static String create(String address, String topic, boolean isSynced) throws Exception {
+  private static String create(String address, String topic, boolean isSynced, int partitions)
+      throws Exception {
     try (Admin admin = Admin.create(Map.of("bootstrap.servers", address))) {
-      NewTopic created = new NewTopic(topic, 1, (short) 1);
+      NewTopic created = new NewTopic(topic, partitions, (short) 1);
       if (isSynced) created.configs(Map.of("flush.messages", "1"));
       admin.createTopics(List.of(created)).all().get();
       return topic;
@@ -98,6 +108,67 @@ public final class KafkaDriver {
     double seconds = (System.nanoTime() - start) / 1e9;
     if (failure.get() != null) throw failure.get();
     return Double.toString(seconds);
+  }
+
+  /** Returns the number of commits, and the seconds until all producers have stopped. */
+  private static String commit(String address, String topic, int count, int forMs) throws Exception {
+    List<KafkaProducer<byte[], byte[]>> all = new ArrayList<>();
+    for (int at = 0; at < count; at++) {
+      String id = topic + "-" + at;
+      all.add(producers.computeIfAbsent(address + " " + id, key -> transactionalOf(address, id)));
+    }
+    int partitions = all.get(0).partitionsFor(topic).size();
+    long start = System.nanoTime();
+    List<Callable<Integer>> loops = new ArrayList<>();
+    for (var producer : all) {
+      loops.add(() -> {
+        int commits = 0;
+        for (; System.nanoTime() - start < forMs * 1_000_000L; commits++) {
+          producer.beginTransaction();
+          for (int partition = 0; partition < partitions; partition++) {
+            producer.send(new ProducerRecord<>(topic, partition, null, POOL[commits % VALUES]));
+          }
+          // Otherwise the client's sender thread can miss the records, and send the commit before them.
+          producer.flush();
+          producer.commitTransaction();
+        }
+        return commits;
+      });
+    }
+    int commits = 0;
+    for (var loop : threads.invokeAll(loops)) commits += loop.get();
+    return commits + " " + (System.nanoTime() - start) / 1e9;
+  }
+
+  /** Fails unless each partition has `count` committed records. */
+  private static String committed(String address, String topic, int count) {
+    Map<String, Object> settings = Map.of(
+        "bootstrap.servers", address,
+        "enable.auto.commit", false,
+        "key.deserializer", ByteArrayDeserializer.class,
+        "value.deserializer", ByteArrayDeserializer.class);
+    Map<String, Object> filtering = new HashMap<>(settings);
+    filtering.put("isolation.level", "read_committed");
+    try (KafkaConsumer<byte[], byte[]> all = new KafkaConsumer<>(settings);
+        KafkaConsumer<byte[], byte[]> consumer = new KafkaConsumer<>(filtering)) {
+      List<TopicPartition> partitions = consumer.partitionsFor(topic).stream()
+          .map(each -> new TopicPartition(topic, each.partition()))
+          .toList();
+      // The high watermarks, because Kafka writes the markers after it has acknowledged a commit.
+      Map<TopicPartition, Long> ends = all.endOffsets(partitions);
+      consumer.assign(partitions);
+      consumer.seekToBeginning(partitions);
+      int[] counts = new int[partitions.size()];
+      long end = System.nanoTime() + SILENT_MAX.toNanos();
+      while (partitions.stream().anyMatch(each -> consumer.position(each) < ends.get(each))) {
+        if (System.nanoTime() > end) throw new IllegalStateException("a transaction is open");
+        for (var record : consumer.poll(Duration.ofMillis(100))) counts[record.partition()]++;
+      }
+      for (int each : counts) {
+        if (each != count) throw new IllegalStateException("a partition has " + each + " records");
+      }
+      return topic;
+    }
   }
 
   /**
@@ -163,6 +234,16 @@ public final class KafkaDriver {
         "acks", "all",
         "key.serializer", ByteArraySerializer.class,
         "value.serializer", ByteArraySerializer.class));
+  }
+
+  private static KafkaProducer<byte[], byte[]> transactionalOf(String address, String id) {
+    KafkaProducer<byte[], byte[]> producer = new KafkaProducer<>(Map.of(
+        "bootstrap.servers", address,
+        "transactional.id", id,
+        "key.serializer", ByteArraySerializer.class,
+        "value.serializer", ByteArraySerializer.class));
+    producer.initTransactions();
+    return producer;
   }
 
   /** A value as `kafka-kcat.ts` sends it. */

@@ -34,8 +34,8 @@ export class KafkaSetup {
     this.#args = args;
   }
 
-  /** Throws `PeerAbsent` without Java or Kafka's jars. */
-  static async format(folder: string): Promise<KafkaSetup> {
+  /** `more`: lines of `server.properties`. Throws `PeerAbsent` without Java or Kafka's jars. */
+  static async format(folder: string, more: readonly string[] = []): Promise<KafkaSetup> {
     const [java, classPath] = [findProgram("java"), kafkaClassPath()];
     const address = `127.0.0.1:${await freePort()}`;
     const controller = `127.0.0.1:${await freePort()}`;
@@ -47,10 +47,13 @@ export class KafkaSetup {
       `controller.quorum.voters=1@${controller}`,
       "controller.listener.names=CONTROLLER",
       `listeners=PLAINTEXT://${address},CONTROLLER://${controller}`,
-      // Without these, a single server has no consumer groups, and a new group waits for 3 s.
+      // Without these, a single server has no groups or transactions, and a new group waits for 3 s.
       "offsets.topic.replication.factor=1",
+      "transaction.state.log.replication.factor=1",
+      "transaction.state.log.min.isr=1",
       "group.initial.rebalance.delay.ms=0",
       `log.dirs=${join(folder, "data")}`,
+      ...more,
     ];
     writeFileSync(file, `${settings.join("\n")}\n`);
     const format = ["kafka.tools.StorageTool", "format", "-t", CLUSTER_ID, "-c", file];
@@ -85,9 +88,29 @@ export class KafkaDriver implements AsyncDisposable {
     return new KafkaDriver(child, lines[Symbol.asyncIterator]());
   }
 
-  /** Creates a topic with one partition. `isSynced`: Kafka fsyncs each append to it. */
-  async create(address: string, topic: string, isSynced: boolean): Promise<void> {
-    await this.#call("create", address, topic, String(isSynced));
+  /** Creates a topic. `isSynced`: Kafka fsyncs each append to it. */
+  async create(address: string, topic: string, isSynced: boolean, partitions = 1): Promise<void> {
+    await this.#call("create", address, topic, String(isSynced), partitions);
+  }
+
+  /**
+   * Each producer commits one transaction after another for this time, with a record in each partition
+   * of the topic. Returns the number of commits, and the seconds until the last one was acknowledged.
+   */
+  async commit(
+    address: string,
+    topic: string,
+    producers: number,
+    forMs: number,
+  ): Promise<{ readonly commits: number; readonly seconds: number }> {
+    const answer = await this.#call("commit", address, topic, producers, forMs);
+    const [commits = NaN, seconds = NaN] = answer.split(" ").map(Number);
+    return { commits, seconds };
+  }
+
+  /** Checks that each partition of the topic has exactly this number of committed records. */
+  async checkCommitted(address: string, topic: string, count: number): Promise<void> {
+    await this.#call("committed", address, topic, count);
   }
 
   /** Appends the values from `from` to `to`. Returns the records per second. */

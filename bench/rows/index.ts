@@ -26,6 +26,7 @@ export type RowName =
   | "kafka"
   | "kafka-start"
   | "kafka-groups"
+  | "kafka-transactions"
   | "open-log"
   | "tail-latency"
   | "idle-streams"
@@ -134,6 +135,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "1,000 consumer groups, and one with 1,000 members",
     load: () => import("./kafka/kafka-groups.ts"),
     minutesMax: 5,
+  },
+  "kafka-transactions": {
+    title: "commits of Kafka's Java client, against Apache Kafka with and without fsync",
+    load: () => import("./kafka/kafka-transactions.ts"),
+    minutesMax: 8,
   },
   "open-log": {
     title: "opening a log of 10 MB, 1 GB and (--full) 10 GB: time and memory",
