@@ -19,7 +19,10 @@ public final class WordCount {
     settings.put(StreamsConfig.APPLICATION_ID_CONFIG, "word-count");
     settings.put(StreamsConfig.BOOTSTRAP_SERVERS_CONFIG, args[0]);
     settings.put(StreamsConfig.STATE_DIR_CONFIG, args[1]);
-    settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, 200);
+    settings.put(StreamsConfig.PROCESSING_GUARANTEE_CONFIG, args[2]);
+    // A transaction stays open long enough for the test to kill a process in it.
+    boolean hasTransactions = args[2].equals(StreamsConfig.EXACTLY_ONCE_V2);
+    settings.put(StreamsConfig.COMMIT_INTERVAL_MS_CONFIG, hasTransactions ? 1_000 : 200);
     settings.put(StreamsConfig.REPARTITION_PURGE_INTERVAL_MS_CONFIG, 1_000);
     // The others take over the work of a killed instance after this time.
     settings.put("session.timeout.ms", 6_000);

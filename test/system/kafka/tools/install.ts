@@ -9,7 +9,7 @@ import { installed, runIn } from "../clients/install.ts";
 import type { Toolchain } from "../clients/install.ts";
 
 const HERE = import.meta.dirname;
-const PROGRAMS = ["Tools.java", "WordCount.java"];
+const PROGRAMS = ["Tools.java", "Transfer.java", "WordCount.java"];
 
 /** The command line tools and Kafka Streams. */
 export const TOOLS: Toolchain = {

@@ -21,6 +21,11 @@ export interface JavaOptions {
   readonly folder: string;
 }
 
+/** The arguments of `java` for a program. */
+export function javaArguments({ classPath, main, args = [], folder }: JavaOptions): string[] {
+  return [...JVM, `-Djava.io.tmpdir=${folder}`, "-cp", classPath, main, ...args];
+}
+
 /** A Java program in its own process, which can be started again after its end. */
 export class JavaProcess implements AsyncDisposable {
   readonly #options: JavaOptions;
@@ -35,8 +40,8 @@ export class JavaProcess implements AsyncDisposable {
   }
 
   start(): void {
-    const { classPath, main, args = [], folder } = this.#options;
-    const all = [...JVM, `-Djava.io.tmpdir=${folder}`, "-cp", classPath, main, ...args];
+    const { folder } = this.#options;
+    const all = javaArguments(this.#options);
     const child = spawn("java", all, { env: cleanEnvironment(), cwd: folder, stdio: "pipe" });
     this.#child = child;
     this.#printed = "";

@@ -27,10 +27,15 @@ export interface WordCounts {
 
 /**
  * In each round, an instance is killed, and then the leader of the servers while lines are counted. Every
- * total must be exact. Kafka Streams promises that only if a killed instance has committed all that it
- * has read, so the lines before it are counted first.
+ * total must be exact. With `at_least_once`, Kafka Streams promises that only if a killed instance has
+ * committed all that it has read, so the lines before it are counted first. With `exactly_once_v2`, each
+ * kill waits for an open transaction.
  */
-export async function countWords(folder: string, rounds: number): Promise<WordCounts> {
+export async function countWords(
+  folder: string,
+  rounds: number,
+  guarantee: "at_least_once" | "exactly_once_v2" = "at_least_once",
+): Promise<WordCounts> {
   const path = await classPath(TOOLS);
   await using cluster = await ClusterProcesses.start({
     folder: join(folder, "servers"),
@@ -42,7 +47,7 @@ export async function countWords(folder: string, rounds: number): Promise<WordCo
   const instance = (name: string): JavaProcess => {
     const own = join(folder, name);
     mkdirSync(own);
-    const args = [cluster.kafkaAddresses, join(own, "state")];
+    const args = [cluster.kafkaAddresses, join(own, "state"), guarantee];
     return new JavaProcess({ classPath: path, main: "WordCount", args, folder: own });
   };
   const { Kafka, logLevel } = kafkajs;
@@ -54,8 +59,7 @@ export async function countWords(folder: string, rounds: number): Promise<WordCo
   const totals = new Map<string, number>();
   let line = 0;
 
-  /** Writes lines, runs `then`, and checks all totals when the lines are counted. */
-  const count = async (then?: () => Promise<unknown>): Promise<void> => {
+  const write = async (): Promise<void> => {
     const messages = Array.from({ length: LINES_PER_ROUND }, () => {
       line += 1;
       const words = Array.from(
@@ -66,10 +70,26 @@ export async function countWords(folder: string, rounds: number): Promise<WordCo
       return { value: words.join(" ") };
     });
     await producer.send({ topic: "lines", messages });
+  };
+  /** Writes lines, runs `then`, and checks all totals when the lines are counted. */
+  const count = async (then?: () => Promise<unknown>): Promise<void> => {
+    await write();
     await then?.();
+    // An open transaction hides the end of a topic from `isCommitted`.
+    await until("the totals are reached", async () => {
+      const counts = await readCounts(cluster);
+      return [...totals].every(([word, total]) => (counts.get(word) ?? 0) >= total) || undefined;
+    });
     await until("all lines are read", () => isCommitted(admin, "lines"));
     await until("all words are counted", () => isCommitted(admin, REPARTITION));
     assert.deepEqual(await readCounts(cluster), new Map([...totals].sort()));
+  };
+  const beforeKill = async (): Promise<void> => {
+    if (guarantee === "at_least_once") return;
+    await until("a transaction is open", async () => {
+      await write();
+      return (await hasOpenTransaction(cluster, admin)) || undefined;
+    });
   };
   const untilBoth = (): Promise<true> =>
     until("both instances take part", async () => {
@@ -84,12 +104,14 @@ export async function countWords(folder: string, rounds: number): Promise<WordCo
     await count();
     for (let round = 0; round < rounds; round++) {
       const killed = round % 2 === 0 ? first : second;
+      await beforeKill();
       await killed.end("SIGKILL");
       await count();
       killed.start();
       await untilBoth();
       await count();
       const leader = await cluster.leader();
+      await beforeKill();
       await count(() => cluster.end(leader, "SIGKILL"));
       await cluster.run(leader);
     }
@@ -112,6 +134,14 @@ async function isCommitted(admin: Admin, topic: string): Promise<true | undefine
     return offset === "0" || own?.offset === offset;
   });
   return isAll || undefined;
+}
+
+/** The ends of Kafka's admin client are the stable offsets, and ours are the high watermarks. */
+async function hasOpenTransaction(cluster: ClusterProcesses, admin: Admin): Promise<boolean> {
+  await using client = cluster.only(await cluster.leader());
+  const { next } = await client.topic(REPARTITION, { partition: 0 }).offsets();
+  const ends = await admin.fetchTopicOffsets(REPARTITION);
+  return ends.some(({ partition, offset }) => partition === 0 && Number(offset) < next);
 }
 
 /** The last count of each word. */
