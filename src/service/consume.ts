@@ -59,7 +59,7 @@ type Turn<T> = (make: () => Promise<T>) => Promise<T>;
 /**
  * Reads and encodes the first record at or after an offset. Throws `OFFSET_OUT_OF_RANGE`: below the
  * lowest offset at once; at or above the high watermark only after a read barrier, because this server
- * may be behind. Waits while an open transaction holds the offset back. `turn` limits only the read
+ * may be behind. Waits while an open transaction holds the record back. `turn` limits only the read
  * itself, so that calls that wait for a record do not block others.
  */
 export async function readRecord<T>(
@@ -72,11 +72,27 @@ export async function readRecord<T>(
 ): Promise<T> {
   const { log } = tails;
   if (offset >= log.highWatermark) await tails.all.topics.readBarrier(signal());
-  if (offset >= log.highWatermark) throw offsetOutOfRange(offset, log);
-  if (offset >= log.stableOffset) await tails.waitFor(offset, signal(), "stableOffset");
-  return turn(() => readStable(tails, offset, signal, encode, span));
+  const end = log.highWatermark;
+  if (offset >= end) throw offsetOutOfRange(offset, log);
+  for (let from = offset; from < end;) {
+    if (from >= log.stableOffset) await tails.waitFor(from, signal(), "stableOffset");
+    const { stableOffset } = log;
+    try {
+      return await turn(() => readStable(tails, from, signal, encode, span));
+    } catch (caught) {
+      const isGap =
+        ProglogError.from(caught).code === "OFFSET_OUT_OF_RANGE" && from >= log.lowestOffset;
+      if (!isGap) throw caught;
+      from = stableOffset;
+    }
+  }
+  // With the detail `offset`, clients would get the sentence for an offset outside of the log.
+  const details = { lowest: String(log.lowestOffset), next: String(end) };
+  const message = `there is no record at or after offset ${offset}: the offsets up to the end are a gap, such as the marker of a transaction`;
+  throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });
 }
 
+/** Throws `OFFSET_OUT_OF_RANGE` also if there is no record before the stable offset. */
 async function readStable<T>(
   source: PartitionTails,
   offset: number,

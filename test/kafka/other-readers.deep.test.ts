@@ -107,7 +107,6 @@ test("reads without follow end before an open transaction", async (t) => {
     assert.deepEqual(await all(one.records({ from: new Date(0) })), COMMITTED);
     for (const from of [10, 14]) assert.deepEqual(await all(one.records({ from })), []);
     assert.equal(shown(await one.read(0)), "3 a");
-    await assert.rejects(one.read(10), { code: "OFFSET_OUT_OF_RANGE" });
   }
   const whole = { partition: "all" } as const;
   for (const each of [client.topic(topic, whole), page.topic(topic, whole)]) {
@@ -166,7 +165,7 @@ for (const result of ["commit", "abort"] as const) {
       ),
     );
     const fromEnd = await fetch(`${url}&partition=0&from=end&follow=true&limit=${later.length}`);
-    const one = orders.read(STABLE);
+    const singles = [orders.read(STABLE), orders.read(10)];
     await exporting.says(/waits for an open transaction/);
 
     await open[result]();
@@ -179,7 +178,11 @@ for (const result of ["commit", "abort"] as const) {
     }
     for (const answer of answers) assert.deepEqual(inText(await answer.text()), expected);
     assert.deepEqual(inText(await fromEnd.text()), later);
-    assert.equal(shown(await one), later[0]);
+    assert.deepEqual(await all(await Promise.all(singles)), [later[0], later[0]]);
+    await assert.rejects(orders.read(15), {
+      code: "OFFSET_OUT_OF_RANGE",
+      message: /no record at or after offset 15/,
+    });
     assert.deepEqual(inText((await exporting.ended).stdout), expected);
   });
 }
