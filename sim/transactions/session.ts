@@ -88,7 +88,7 @@ export class Session {
       { name: topic, partitionData: [{ index: partition, records: [asTransactional(batch)] }] },
     ];
     const request = { transactionalId, acks: -1, timeoutMs: PRODUCE_TIMEOUT_MS, topicData };
-    return this.#ask("data", PRODUCE, this.#versions.produce, request as never, ({ responses }) => {
+    return this.#ask("data", PRODUCE, this.#versions.produce, request, ({ responses }) => {
       const { errorCode = -1, baseOffset: from = -1 } = responses[0]?.partitionResponses[0] ?? {};
       if (errorCode !== 0 && errorCode !== DUPLICATE_SEQUENCE) return errorCode;
       this.#sequences.set(key, sequence + values.length);

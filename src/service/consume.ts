@@ -112,7 +112,8 @@ async function readStable<T>(
     const maxBytes = next === offset ? 1 : limits.readChunkBytes;
     const { found, endOffset, isLarge } = await all.recordReads.run(async () => {
       const batches = await traced(span, "log.read", () => log.read(next, maxBytes, signal()));
-      const batch = batches.find((each) => !isGapBatch(each)) ?? (batches.at(-1) as Uint8Array);
+      const batch = batches.find((each) => !isGapBatch(each)) ?? batches.at(-1);
+      assert(batch !== undefined, "a read below the stable offset has a batch");
       next = Math.max(next, batchBaseOffset(batch));
       const run = await inflateRun([batch]);
       const { isLarge = false } = run;

@@ -72,15 +72,16 @@ export async function addPartitionsToTxn(
   const access = call.access();
   const isProducer = call.isAllowedSomewhere;
   const partitions: TopicPartition[] = [];
-  let isComplete = true;
   const topics = await answerPartitions(request.topics, (partitionIndex, { name: topic }) => {
     const errorCode = isProducer
       ? partitionError(call, topic, call.partition(topic, partitionIndex, access))
       : KAFKA_ERROR.transactionalIdDenied;
     if (errorCode === KAFKA_ERROR.none) partitions.push({ topic, partition: partitionIndex });
-    else isComplete = false;
     return { partitionIndex, errorCode };
   });
+  const isComplete = topics.every((topic) =>
+    topic.partitions.every(({ errorCode }) => errorCode === KAFKA_ERROR.none),
+  );
   const ofOthers = isComplete ? await add(request, partitions, call) : KAFKA_ERROR.notAttempted;
   for (const topic of topics) for (const each of topic.partitions) each.errorCode ||= ofOthers;
   return { topics };

@@ -35,8 +35,9 @@ class Model {
     const baseOffset = this.isRecord.length;
     const records = Array.from({ length: count }, () => ({ value: null }));
     this.isRecord.push(...records.map(() => kind === "commit" || kind === "plain"));
-    if (kind === "gap") return this.#append(gapBatch(baseOffset, baseOffset + count));
-    if (kind === "plain") return this.#append(encodeBatch(records, { nowMs: 1, baseOffset }));
+    if (kind === "gap") this.#append(gapBatch(baseOffset, baseOffset + count));
+    if (kind === "plain") this.#append(encodeBatch(records, { nowMs: 1, baseOffset }));
+    if (kind === "gap" || kind === "plain") return;
     const stamp = { ...producer, sequence: 0 };
     this.#append(asTransactional(encodeBatch(records, { nowMs: 1, baseOffset, stamp })));
     const { table } = this.topics;
