@@ -391,6 +391,7 @@ export class Log implements AsyncDisposable {
     if (past === undefined) return;
     this.#committed.restore(past.topics, commitIndex);
     for (const entry of past.later) this.#committed.appended(entry);
+    this.#committed.completeFrom(this.topics, lastIndex);
     // More may have been committed meanwhile.
     this.#committed.commit(this.commitIndex);
   }
@@ -771,6 +772,7 @@ export class Log implements AsyncDisposable {
       this.#committed.restore(this.topics.encode(), last);
     } else {
       this.#committed.cut(last + 1);
+      this.#committed.completeFrom(this.topics, last);
     }
     return control;
   }

@@ -119,6 +119,18 @@ test("a damaged entry costs a topic only its own records, and is noted for repai
   }
 });
 
+test("damage behind the commit index of a start leaves the committed topics complete", async () => {
+  const disk = await filled();
+  const path = filesOf(disk, ".log")[1] as string;
+  const { length } = disk.medium.bytes(path);
+  for (const share of [0.4, 0.5, 0.6]) disk.medium.flipBit(path, Math.floor(share * length) * 8);
+  const log = await openOn(disk);
+  await log.startAsOf(1);
+  log.setCommitIndex(log.lastIndex);
+  assert.equal(log.committedTopics.table.isIncomplete, false);
+  assert.deepEqual(log.committedTopics.table.encode(), log.topics.encode());
+});
+
 for (const extension of [".side", ".parts", ".index"]) {
   test(`a damaged ${extension} of any segment costs no record of a topic`, async () => {
     const disk = await filled();

@@ -58,6 +58,8 @@ export class CommittedTopics {
   readonly #cache: BatchCache | undefined;
   /** The last index that the table includes. */
   #index = 0;
+  /** The state that replaces the table when the entry `index` is committed. */
+  #replacement: { readonly index: number; readonly topics: Uint8Array } | undefined;
   #removals = 0;
   #erasures = 0;
 
@@ -94,7 +96,22 @@ export class CommittedTopics {
     if (changesTopicTable(entry)) this.#pending.push(entry);
   }
 
+  /**
+   * Takes the appended table after the entry `index`. If only this one lacks damaged entries, a copy
+   * replaces it when that entry is committed.
+   */
+  completeFrom(appended: TopicTable, index: number): void {
+    const isBetter = this.table.isIncomplete && !appended.isIncomplete;
+    this.#replacement = isBetter ? { index, topics: appended.encode() } : undefined;
+  }
+
   commit(index: number): void {
+    const replacement = this.#replacement;
+    if (replacement !== undefined && replacement.index <= index) {
+      const later = [...this.#pending].filter((entry) => entry.index > replacement.index);
+      this.restore(replacement.topics, replacement.index);
+      for (const entry of later) this.#pending.push(entry);
+    }
     for (let next = this.#pending.peek(); next !== undefined; next = this.#pending.peek()) {
       if (next.index > index) break;
       this.#pending.shift();
@@ -118,6 +135,7 @@ export class CommittedTopics {
 
   /** Replaces everything by the encoded state after the entry `index`. */
   restore(topics: Uint8Array, index: number): void {
+    this.#replacement = undefined;
     this.#pending.clear();
     this.#emptied.clear();
     this.#removals += 1;
