@@ -83,6 +83,7 @@ for (const role of ["leader", "follower"]) {
         term: replica.term,
         leader: { name: "one", replicaId: 7 },
         onChange: () => undefined,
+        transactions: replica.transactions,
       } as unknown as Replica;
       const counts: Record<string, number> = {};
       const count = (name: string, by = 1): number => (counts[name] = (counts[name] ?? 0) + by);

@@ -101,10 +101,13 @@ describe("SeaweedFS as a store", NEEDS_SEAWEED, () => {
     await succeeds(["backup", location], env);
     let records = 0;
     do {
-      await succeeds(["archive", "verify", location], env);
+      // An interrupted run has left the backup as it was, or has completed it, or is reported.
+      const { code, stderr } = await beginCli(["archive", "verify", location], env).ended;
+      if (code !== 0) assert.match(stderr, /are intact, but it is not complete/);
       await client.produce({ value: `record ${records++}` });
     } while (records < 100 && (await interrupted(["backup", location], records)));
     assert.ok(records > 8 && records < 100, `${records} requests`);
+    await succeeds(["archive", "verify", location], env);
 
     const dataDir = join(folder, "data");
     let request = 1;
