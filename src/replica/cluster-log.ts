@@ -222,7 +222,7 @@ export class ClusterLog {
     return reader;
   }
 
-  countRecords(of: PartitionId, from: number, to = Infinity): number {
+  countRecords(of: PartitionId, from: number, to: number = Infinity): number {
     return this.#replica.partitions.countRecords(of, from, to);
   }
 
