@@ -16,6 +16,8 @@ type Append = (value: Uint8Array) => Promise<number | undefined>;
 
 /** A pause between appends, so that the clients do not use the whole machine. */
 const BREATH_MS = 20;
+/** Shortly before the test gives up, the client says where it waits. */
+const LATE_MS = 50_000;
 
 const [module = "", addresses = "", name = ""] = process.argv.slice(2);
 const { connect } = (await import(pathToFileURL(module).href)) as { connect: typeof Connect };
@@ -92,7 +94,17 @@ async function compare(): Promise<void> {
   assert.equal(textOf(await client.read(followed.length - 1)), lastValue);
 }
 
-process.once("message", () => over.abort());
+function sayProgress(): void {
+  const hasWritten = [...acknowledged.values()].includes(lastValue);
+  const hasFollowed = followed.includes(lastValue);
+  const progress = { name, hasWritten, hasFollowed, followed: followed.length };
+  process.stderr.write(`the client is late: ${JSON.stringify(progress)}\n`);
+}
+
+process.once("message", () => {
+  over.abort();
+  setTimeout(sayProgress, LATE_MS).unref();
+});
 // Open connections would keep this process alive after its parent was killed.
 process.once("disconnect", () => process.exit());
 
