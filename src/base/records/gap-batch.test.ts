@@ -25,7 +25,7 @@ test("a gap batch keeps offsets and term, and has no records and no producer", (
   assert.deepEqual(decodeBatch(gap), []);
 });
 
-test("gap batches and emptied batches are told apart", () => {
+test("a gap batch is no emptied batch, and the reverse", () => {
   const gap = gapBatch(3, 9);
   const kinds = [batch, gap, emptyBatch(batch), emptyBatch(gap)].map((each) => [
     isGapBatch(each),
