@@ -101,12 +101,15 @@ export { TableUsage } from "./table-usage.ts";
 export * from "./input/text.ts";
 export * from "./topic.ts";
 export * from "./transactions.ts";
+export * from "./compaction/settings.ts";
 export {
   checkNewTopicSettings,
   checkTopicSettings,
   DEFAULT_PARTITIONS,
   EFFECTIVE_SETTINGS,
   hasAppendTimes,
+  hasCompactPolicy,
+  isCompactionSetting,
   isDeletedWhenEmpty,
   retentionOf,
   settingInteger,

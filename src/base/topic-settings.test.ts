@@ -70,7 +70,8 @@ test("retention needs the policy delete, and a limit that can be reached", () =>
   );
 });
 
-test("a policy without deletion is said to keep all records", () => {
-  assert.match(topicSettingNotices({ "cleanup.policy": "compact" }).join(), /all records are kept/);
-  assert.deepEqual(topicSettingNotices({ "cleanup.policy": "compact,delete" }), []);
+test("only the empty policy is said to keep all records", () => {
+  assert.match(topicSettingNotices({ "cleanup.policy": " " }).join(), /all records are kept/);
+  const compacted = { "cleanup.policy": "compact", "delete.retention.ms": "1" };
+  assert.deepEqual(topicSettingNotices(compacted), []);
 });

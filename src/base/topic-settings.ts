@@ -1,6 +1,6 @@
 import { ProglogError } from "./errors.ts";
 import { nearest } from "./input/nearest.ts";
-import { batchBytesMax, topicSettingsBytesMax } from "./limits.ts";
+import { batchBytesMax, segmentBytesMax, topicSettingsBytesMax } from "./limits.ts";
 import type { TopicSettings } from "./topic.ts";
 
 /** The partitions of a new topic, unless its creator states their number. */
@@ -20,6 +20,11 @@ export interface TopicRetentionRule {
 /** As in Kafka, retention applies only if `cleanup.policy` includes `delete`, which is the default. */
 function allowsDeletion(settings: TopicSettings): boolean {
   return settingOf(settings, "cleanup.policy").includes("delete");
+}
+
+/** Whether `cleanup.policy` includes `compact`. Rounds also need `compaction.enabled`. */
+export function hasCompactPolicy(settings: TopicSettings): boolean {
+  return settingOf(settings, "cleanup.policy").includes("compact");
 }
 
 export function retentionOf(settings: TopicSettings): TopicRetentionRule {
@@ -66,11 +71,21 @@ type EffectiveSettingName =
   | "max.message.bytes"
   | "cleanup.policy"
   | "message.timestamp.type"
-  | "delete.when.empty";
+  | "delete.when.empty"
+  | CompactionSettingName;
+
+export type CompactionSettingName =
+  | "compaction.enabled"
+  | "delete.retention.ms"
+  | "max.compaction.lag.ms"
+  | "min.cleanable.dirty.ratio"
+  | "min.compaction.lag.ms"
+  | "segment.bytes"
+  | "segment.ms";
 
 interface EffectiveSetting {
   /** Kafka's name of the type. */
-  readonly type: "boolean" | "string" | "int" | "long" | "list";
+  readonly type: "boolean" | "string" | "int" | "long" | "double" | "list";
   /** The value for a topic that does not set it. */
   readonly fallback: string;
   /** The one spelling of a value that readers of the setting see; undefined if it is not accepted. */
@@ -96,7 +111,67 @@ function oneOf(value: string, values: readonly string[]): string | undefined {
   return values.find((each) => each === value);
 }
 
+function truth(value: string): string | undefined {
+  return oneOf(value.trim().toLowerCase(), ["true", "false"]);
+}
+
+/** Java's decimal numbers may end with the letter of their type. */
+function ratio(value: string): string | undefined {
+  const [, digits] = /^([+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?)[df]?$/i.exec(value.trim()) ?? [];
+  const number = Number(digits);
+  return number >= 0 && number <= 1 ? String(number) : undefined;
+}
+
 const POLICIES = ["delete", "compact"];
+
+/**
+ * Release 0.2.0 has stored any text for these. So they keep their spelling, are checked only when they
+ * change, and readers must expect invalid values.
+ */
+export const COMPACTION_SETTINGS: Readonly<Record<CompactionSettingName, EffectiveSetting>> = {
+  "compaction.enabled": {
+    type: "boolean",
+    fallback: "false",
+    parse: truth,
+    what: '"true" or "false"',
+  },
+  "delete.retention.ms": {
+    type: "long",
+    fallback: "86400000",
+    parse: integer(64, 0),
+    what: "a number of milliseconds",
+  },
+  "max.compaction.lag.ms": {
+    type: "long",
+    fallback: "9223372036854775807",
+    parse: integer(64, 1),
+    what: "a number of milliseconds above 0",
+  },
+  "min.cleanable.dirty.ratio": {
+    type: "double",
+    fallback: "0.5",
+    parse: ratio,
+    what: "a number from 0 to 1",
+  },
+  "min.compaction.lag.ms": {
+    type: "long",
+    fallback: "0",
+    parse: integer(64, 0),
+    what: "a number of milliseconds",
+  },
+  "segment.bytes": {
+    type: "int",
+    fallback: String(segmentBytesMax),
+    parse: integer(64, 1),
+    what: "a number of bytes above 0",
+  },
+  "segment.ms": {
+    type: "long",
+    fallback: "604800000",
+    parse: integer(64, 1),
+    what: "a number of milliseconds above 0",
+  },
+};
 
 /** The settings with an effect, and what they accept, which is what Kafka accepts. */
 export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, EffectiveSetting>> = {
@@ -141,9 +216,10 @@ export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, Effective
   "delete.when.empty": {
     type: "boolean",
     fallback: "false",
-    parse: (value) => oneOf(value.trim().toLowerCase(), ["true", "false"]),
+    parse: truth,
     what: '"true" or "false"',
   },
+  ...COMPACTION_SETTINGS,
 };
 
 /** For names from outside, which may be those of properties of every object. */
@@ -155,7 +231,6 @@ const STORED_SETTINGS = [
   "compression.lz4.level",
   "compression.type",
   "compression.zstd.level",
-  "delete.retention.ms",
   "errors.deadletterqueue.group.enable",
   "file.delete.delay.ms",
   "flush.messages",
@@ -166,13 +241,10 @@ const STORED_SETTINGS = [
   "leader.replication.throttled.replicas",
   "local.retention.bytes",
   "local.retention.ms",
-  "max.compaction.lag.ms",
   "max.decompressed.message.bytes",
   "message.timestamp.after.max.ms",
   "message.timestamp.before.max.ms",
   "message.timestamp.difference.max.ms",
-  "min.cleanable.dirty.ratio",
-  "min.compaction.lag.ms",
   "min.insync.replicas",
   "preallocate",
   "remote.copy.lag.bytes",
@@ -180,10 +252,8 @@ const STORED_SETTINGS = [
   "remote.log.copy.disable",
   "remote.log.delete.on.disable",
   "remote.storage.enable",
-  "segment.bytes",
   "segment.index.bytes",
   "segment.jitter.ms",
-  "segment.ms",
   "unclean.leader.election.enable",
 ] as const;
 export type StoredSettingName = (typeof STORED_SETTINGS)[number];
@@ -218,19 +288,42 @@ function checkValue(name: string, value: unknown): string {
     );
   }
   const setting = BY_NAME.get(name);
-  if (setting === undefined) return value;
-  const parsed = setting.parse(value);
-  if (parsed !== undefined) return parsed;
-  throw invalid(
-    `the setting ${name} of a topic must be ${setting.what}, not "${value.slice(0, 100)}"`,
-  );
+  if (setting === undefined || isCompactionSetting(name)) return value;
+  return parseOrThrow(name, value, setting);
 }
 
-/** Kafka's settings that only limit how late retention may be, with the unit of their values. */
-const SEGMENT_UNITS: ReadonlyMap<string, string> = new Map([
-  ["segment.ms", "milliseconds"],
-  ["segment.bytes", "bytes"],
-]);
+/** Throws `INVALID_ARGUMENT` for a value that the setting does not accept. */
+function parseOrThrow(name: string, value: string, { parse, what }: EffectiveSetting): string {
+  const parsed = parse(value);
+  if (parsed !== undefined) return parsed;
+  throw invalid(`the setting ${name} of a topic must be ${what}, not "${value.slice(0, 100)}"`);
+}
+
+export function isCompactionSetting(name: string): name is CompactionSettingName {
+  return Object.hasOwn(COMPACTION_SETTINGS, name);
+}
+
+/** The value in force, in its one spelling. Throws `INVALID_ARGUMENT` if the topic has an invalid one. */
+export function compactionSettingOf(settings: TopicSettings, name: CompactionSettingName): string {
+  const setting = COMPACTION_SETTINGS[name];
+  return parseOrThrow(name, settings[name] || setting.fallback, setting);
+}
+
+/** `min.compaction.lag.ms` and `max.compaction.lag.ms`. Throws `INVALID_ARGUMENT` unless they fit together. */
+export function compactionLagsOf(settings: TopicSettings): [minMs: number, maxMs: number] {
+  const min = compactionSettingOf(settings, "min.compaction.lag.ms");
+  const max = compactionSettingOf(settings, "max.compaction.lag.ms");
+  if (BigInt(min) <= BigInt(max)) return [Number(min), Number(max)];
+  throw invalid(`min.compaction.lag.ms (${min}) must not be above max.compaction.lag.ms (${max})`);
+}
+
+function checkNewCompactionSetting(settings: TopicSettings, name: CompactionSettingName): void {
+  // Without compaction, these only limit how late retention may be, which ignores other numbers.
+  const isOfRetention = name.startsWith("segment.") && !hasCompactPolicy(settings);
+  if (isOfRetention && !Number.isNaN(Number(settings[name]))) return;
+  if (name.endsWith(".lag.ms")) compactionLagsOf(settings);
+  else compactionSettingOf(settings, name);
+}
 
 const KNOWN_NAMES: ReadonlySet<string> = new Set(topicSettingNames());
 
@@ -245,18 +338,13 @@ const EFFECTIVE_BY_LETTERS: ReadonlyMap<string, string> = new Map(
 
 /**
  * Throws `INVALID_ARGUMENT` for a setting that was meant to have an effect, and would have none: a
- * name that is at most one letter from an effective one, or a value that retention would ignore.
+ * name that is at most one letter from an effective one, or an invalid value for compaction.
  * Programs also store names of their own, and what a topic has already (`present`) stays valid.
  */
 export function checkNewTopicSettings(settings: TopicSettings, present: TopicSettings = {}): void {
   for (const [name, value] of Object.entries(settings)) {
     if (value === "" || present[name] === value) continue;
-    const unit = SEGMENT_UNITS.get(name);
-    if (unit !== undefined && Number.isNaN(Number(value))) {
-      throw invalid(
-        `the setting ${name} of a topic must be a number of ${unit}, not "${value.slice(0, 100)}"`,
-      );
-    }
+    if (isCompactionSetting(name)) checkNewCompactionSetting(settings, name);
     if (KNOWN_NAMES.has(name) || Object.hasOwn(present, name)) continue;
     const letters = nearest(lettersOf(name), EFFECTIVE_BY_LETTERS.keys(), 1);
     const meant = EFFECTIVE_BY_LETTERS.get(letters ?? "");
@@ -278,16 +366,15 @@ export function unknownTopicSetting(
 /** One sentence for each setting that is only stored. An empty value removes a setting, and has none. */
 export function topicSettingNotices(settings: TopicSettings): string[] {
   const notices = Object.entries(settings)
-    .filter(([name, value]) => value !== "" && !BY_NAME.has(name) && !SEGMENT_UNITS.has(name))
+    .filter(([name, value]) => value !== "" && !BY_NAME.has(name))
     .map(([name]) =>
       KNOWN_NAMES.has(name)
         ? `Kafka's setting ${name} is stored, and has no effect here`
         : `${unknownTopicSetting(name)}: it is stored, and has no effect`,
     );
-  if (!settings["cleanup.policy"] || allowsDeletion(settings)) return notices;
-  const kept =
-    "with this cleanup.policy all records are kept: there is no compaction, and no retention";
-  return [...notices, kept];
+  if (!settings["cleanup.policy"] || allowsDeletion(settings) || hasCompactPolicy(settings))
+    return notices;
+  return [...notices, "with an empty cleanup.policy all records are kept: there is no retention"];
 }
 
 const EXACT = ".exact";

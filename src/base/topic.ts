@@ -82,6 +82,11 @@ export interface TopicInfo {
   /** A UUID; a topic that is created again under the same name has another one. */
   readonly id: string;
   readonly settings: TopicSettings;
+  /**
+   * Present if `cleanup.policy` has `compact`. `disabled`: no records are removed by key until the
+   * topic gets `compaction.enabled=true`. That value is reported here, and not in `settings`.
+   */
+  readonly compaction?: "enabled" | "disabled";
   readonly partitions: readonly PartitionInfo[];
 }
 
@@ -113,6 +118,25 @@ export interface PartitionInfo {
   readonly stable?: number;
   /** The approximate size of its records. */
   readonly sizeBytes: number;
+  /** Present if the topic has the policy `compact`, or if the partition was compacted before. */
+  readonly compaction?: PartitionCompaction;
+}
+
+export interface PartitionCompaction {
+  /** The first offset that no round has covered. */
+  readonly waitingFrom: number;
+  /** The approximate size of the records from there on. */
+  readonly waitingBytes: number;
+  readonly lastRound?: CompactionRound;
+}
+
+/** A finished round of compaction in one partition. */
+export interface CompactionRound {
+  /** When it took effect, in milliseconds since 1970. */
+  readonly timeMs: number;
+  readonly keptRecords: number;
+  readonly removedRecords: number;
+  readonly removedBytes: number;
 }
 
 /** The removed and erased records of a server. */

@@ -1,11 +1,11 @@
 import {
+  COMPACTION_ENABLED,
   EFFECTIVE_SETTINGS,
   settingInteger,
   topicSettingNames,
   unknownTopicSetting,
 } from "../base/index.ts";
-import type { StoredSettingName } from "../base/index.ts";
-import * as limits from "./limits.ts";
+import type { StoredSettingName, TopicSettings } from "../base/index.ts";
 
 /** Types of settings in DescribeConfigs. */
 const TYPE = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
@@ -21,9 +21,6 @@ interface TopicConfig {
 
 const LONG_MAX = 2n ** 63n - 1n;
 
-/** Java's decimal numbers may end with the letter of their type. */
-const DOUBLE = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?[df]?$/i;
-
 const TYPES: Readonly<
   Record<TypeName, { readonly accepts: (value: string) => boolean; readonly what: string }>
 > = {
@@ -37,7 +34,7 @@ const TYPES: Readonly<
     accepts: (value) => settingInteger(value, 64) !== undefined,
     what: "a whole number of 64 bits",
   },
-  double: { accepts: (value) => DOUBLE.test(value), what: "a number" },
+  double: { accepts: (value) => !Number.isNaN(Number.parseFloat(value)), what: "a number" },
   list: { accepts: () => true, what: "a list" },
 };
 
@@ -67,7 +64,6 @@ const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
       CODECS.includes(value) ? undefined : `it must be one of ${CODECS.join(", ")}`,
   },
   "compression.zstd.level": config("int", 3),
-  "delete.retention.ms": config("long", 86_400_000),
   "errors.deadletterqueue.group.enable": missing("there are no share groups"),
   "file.delete.delay.ms": config("long", 60_000),
   "flush.messages": config("long", 1),
@@ -78,14 +74,11 @@ const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
   "leader.replication.throttled.replicas": config("list", ""),
   "local.retention.bytes": config("long", -2),
   "local.retention.ms": config("long", -2),
-  "max.compaction.lag.ms": config("long", LONG_MAX),
   "max.decompressed.message.bytes": config("int", 2_147_483_639),
   "message.timestamp.after.max.ms": config("long", LONG_MAX),
   "message.timestamp.before.max.ms": config("long", LONG_MAX),
   // Until Kafka 3.9.
   "message.timestamp.difference.max.ms": config("long", LONG_MAX),
-  "min.cleanable.dirty.ratio": config("double", 0.5),
-  "min.compaction.lag.ms": config("long", 0),
   "min.insync.replicas": config("int", ""),
   preallocate: config("boolean", false),
   "remote.copy.lag.bytes": config("long", 0),
@@ -93,18 +86,27 @@ const STORED: Readonly<Record<StoredSettingName, TopicConfig>> = {
   "remote.log.copy.disable": config("boolean", false),
   "remote.log.delete.on.disable": config("boolean", false),
   "remote.storage.enable": missing("there is no remote storage"),
-  "segment.bytes": config("int", limits.segmentBytesMax),
   "segment.index.bytes": config("int", 10_485_760),
   "segment.jitter.ms": config("long", 0),
-  "segment.ms": config("long", 604_800_000),
   "unclean.leader.election.enable": config("boolean", false),
 };
 
 /**
- * Settings that are shown only if a topic has them: ours that deletes a topic with its last record,
- * and Kafka's for tests with small segments.
+ * Settings without a default in the list: ours, and Kafka's for tests with small segments.
  */
-const UNLISTED: ReadonlySet<string> = new Set(["delete.when.empty", "internal.segment.bytes"]);
+const UNLISTED: ReadonlySet<string> = new Set([
+  COMPACTION_ENABLED,
+  "delete.when.empty",
+  "internal.segment.bytes",
+]);
+
+/**
+ * The settings that a topic has, as Kafka's clients know them. Tools compare them with their own, and
+ * replace them all, so they never see `compaction.enabled`.
+ */
+export function visibleNames(settings: TopicSettings): string[] {
+  return Object.keys(settings).filter((name) => name !== COMPACTION_ENABLED);
+}
 
 function isStored(name: string): name is StoredSettingName {
   return Object.hasOwn(STORED, name);

@@ -9,7 +9,7 @@ import type {
   DESCRIBE_CONFIGS,
   INCREMENTAL_ALTER_CONFIGS,
 } from "../messages/index.ts";
-import { inSyncMin, isListConfig, TOPIC_CONFIGS } from "../topic-configs.ts";
+import { inSyncMin, isListConfig, TOPIC_CONFIGS, visibleNames } from "../topic-configs.ts";
 import { ANSWER_ELEMENTS_MAX, answerEach, withoutRepeats } from "./elements.ts";
 import {
   attemptEach,
@@ -120,7 +120,7 @@ export function topicConfigs(
   settings: Readonly<Record<string, string>>,
   votersCount: number,
 ): Config[] {
-  const names = new Set([...TOPIC_CONFIGS.keys(), ...Object.keys(settings)]);
+  const names = new Set([...TOPIC_CONFIGS.keys(), ...visibleNames(settings)]);
   return [...names].map((name) => {
     const known = TOPIC_CONFIGS.get(name);
     const isMajority = name === "min.insync.replicas";
@@ -165,7 +165,7 @@ export function alterConfigs(
   call: KafkaCall,
 ): Promise<Altered> {
   return alterEach(call, resources, validateOnly, ({ configs }, present) => {
-    const removed = Object.fromEntries(Object.keys(present).map((name) => [name, null]));
+    const removed = Object.fromEntries(visibleNames(present).map((name) => [name, null]));
     return { ...removed, ...settingsOf(configs) };
   });
 }
@@ -238,7 +238,7 @@ async function alterEach<Asked extends Resource>(
     const settings = isReset
       ? { ...changed, "cleanup.policy": settingOf({}, "cleanup.policy") }
       : changed;
-    checkSettings(settings, votersCount);
+    checkSettings(settings, votersCount, present);
     if (!validateOnly) {
       const request = { name, partitions: 0, settings: settingsForLog(settings) };
       await call.services.control.ask("SetTopic", request);

@@ -1,5 +1,11 @@
 /** What changes of topics and of their settings share: the checks, with the error codes of Kafka. */
-import { checkTopicSettings, isInternalName, ProglogError } from "../../base/index.ts";
+import {
+  checkNewTopicSettings,
+  checkTopicSettings,
+  isInternalName,
+  ProglogError,
+} from "../../base/index.ts";
+import type { TopicSettings } from "../../base/index.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
@@ -102,8 +108,12 @@ export function checkReplicas(
   }
 }
 
-/** Throws unless a topic can have the settings. */
-export function checkSettings(settings: GivenSettings, votersCount: number): void {
+/** Throws unless a topic with the settings `present` can get these. */
+export function checkSettings(
+  settings: GivenSettings,
+  votersCount: number,
+  present: TopicSettings = {},
+): void {
   const stored: Record<string, string> = {};
   for (const [name, value] of Object.entries(settings)) {
     if (value === null) continue;
@@ -111,5 +121,8 @@ export function checkSettings(settings: GivenSettings, votersCount: number): voi
     if (problem !== undefined) throw refusal(KAFKA_ERROR.invalidConfig, problem);
     stored[name] = value;
   }
-  checkAs(KAFKA_ERROR.invalidConfig, () => checkTopicSettings(stored));
+  checkAs(KAFKA_ERROR.invalidConfig, () => {
+    checkTopicSettings(stored);
+    checkNewTopicSettings({ ...present, ...settingsForLog(settings) }, present);
+  });
 }

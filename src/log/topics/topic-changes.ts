@@ -7,6 +7,7 @@ import {
   DEFAULT_TOPIC,
   ProglogError,
   unknownTopic,
+  withCompactionState,
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
 import type { TopicChange } from "../format/topic-entry.ts";
@@ -46,7 +47,7 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
     if (topics.named(name) !== undefined) throw exists(name);
     const { partitions = DEFAULT_PARTITIONS } = request;
     checkPartitionCount(partitions);
-    const settings = checkTopicSettings(request.settings ?? {});
+    const settings = checkTopicSettings(withCompactionState(request.settings ?? {}));
     checkNewTopicSettings(settings);
     checkRoom(topics, partitions);
     return { kind: "create", name, partitions, settings };
@@ -82,7 +83,8 @@ function planSettings(
   const all = Object.entries({ ...topic.settings, ...changed });
   // An empty `cleanup.policy` keeps all records, and must survive if a program writes back what it has read.
   const isRemoved = (name: string): boolean => changed[name] === "" && topic.settings[name] !== "";
-  const settings = checkTopicSettings(Object.fromEntries(all.filter(([name]) => !isRemoved(name))));
+  const wanted = Object.fromEntries(all.filter(([name]) => !isRemoved(name)));
+  const settings = checkTopicSettings(withCompactionState(wanted, topic.settings));
   checkNewTopicSettings(settings, topic.settings);
   const isSame =
     partitions === count &&

@@ -1,0 +1,129 @@
+/**
+ * What the settings of a topic say about compaction.
+ *
+ * Release 0.2.0 keeps all records of a topic with `cleanup.policy=compact`, and an upgrade must not
+ * delete them. So rounds also need `compaction.enabled=true`, which the leader adds when a topic gets
+ * that policy.
+ */
+import { ProglogError } from "../errors.ts";
+import {
+  COMPACTION_SETTINGS,
+  compactionLagsOf,
+  compactionSettingOf,
+  type CompactionSettingName,
+  hasCompactPolicy,
+} from "../topic-settings.ts";
+import type { TopicInfo, TopicSettings } from "../topic.ts";
+
+export const COMPACTION_ENABLED = "compaction.enabled";
+
+/** A value of 2^53 or more is `Infinity`. */
+export interface CompactionRule {
+  /** `segment.bytes`: a round is due if this many bytes wait, and they are `dirtyRatioMin` of the partition. */
+  readonly segmentBytes: number;
+  /** `min.cleanable.dirty.ratio`, from 0 to 1. */
+  readonly dirtyRatioMin: number;
+  /** `segment.ms`: a round is due if a record has waited for this long. */
+  readonly segmentMs: number;
+  /** `max.compaction.lag.ms`: the same. */
+  readonly lagMsMax: number;
+  /** `min.compaction.lag.ms`: younger records stay. */
+  readonly lagMsMin: number;
+  /** `delete.retention.ms`: how long tombstones stay after the round that removed the older values. */
+  readonly deleteRetentionMs: number;
+}
+
+export type TopicCompaction =
+  /** The policy lacks `compact`. */
+  | { readonly state: "none" }
+  /** It has `compact`, but not `compaction.enabled=true`. */
+  | { readonly state: "disabled" }
+  /** Release 0.2.0 has stored a value that cannot be used. `problem` names it. */
+  | { readonly state: "invalid"; readonly problem: string }
+  | { readonly state: "enabled"; readonly rule: CompactionRule };
+
+/** Only the state `enabled` allows rounds. */
+export function compactionOf(settings: TopicSettings): TopicCompaction {
+  if (!hasCompactPolicy(settings)) return { state: "none" };
+  if (!isEnabled(settings)) return { state: "disabled" };
+  try {
+    return { state: "enabled", rule: ruleOf(settings) };
+  } catch (error) {
+    return { state: "invalid", problem: ProglogError.from(error).message };
+  }
+}
+
+function isEnabled(settings: TopicSettings): boolean {
+  return COMPACTION_SETTINGS[COMPACTION_ENABLED].parse(settings[COMPACTION_ENABLED] ?? "") === "true";
+}
+
+function ruleOf(settings: TopicSettings): CompactionRule {
+  const numberOf = (name: CompactionSettingName): number =>
+    unbounded(Number(compactionSettingOf(settings, name)));
+  const [lagMsMin, lagMsMax] = compactionLagsOf(settings);
+  return {
+    segmentBytes: numberOf("segment.bytes"),
+    dirtyRatioMin: numberOf("min.cleanable.dirty.ratio"),
+    segmentMs: numberOf("segment.ms"),
+    lagMsMax: unbounded(lagMsMax),
+    lagMsMin: unbounded(lagMsMin),
+    deleteRetentionMs: numberOf("delete.retention.ms"),
+  };
+}
+
+function unbounded(value: number): number {
+  return value < Number.MAX_SAFE_INTEGER ? value : Infinity;
+}
+
+/**
+ * The settings that a topic gets if `wanted` replaces `present`. Compaction begins when the policy gains
+ * `compact`, unless `wanted` says otherwise. Writing the same policy again changes nothing.
+ */
+export function withCompactionState(
+  wanted: TopicSettings,
+  present: TopicSettings = {},
+): TopicSettings {
+  // The values are not checked yet, and a program in JavaScript can give anything.
+  if (typeof (wanted["cleanup.policy"] ?? "") !== "string") return wanted;
+  const isCompact = hasCompactPolicy(wanted);
+  if (isCompact === hasCompactPolicy(present)) return wanted;
+  if (!isCompact) return isEnabled(wanted) ? withoutState(wanted) : wanted;
+  return wanted[COMPACTION_ENABLED] ? wanted : withState(wanted, true);
+}
+
+/**
+ * The settings as clients get them. Programs compare them with those that they gave, and remove the
+ * others, so they lack the setting that the leader has added.
+ */
+export function describedSettings(
+  stored: TopicSettings,
+): Pick<TopicInfo, "settings" | "compaction"> {
+  if (!hasCompactPolicy(stored)) return { settings: stored };
+  return isEnabled(stored)
+    ? { settings: withoutState(stored), compaction: "enabled" }
+    : { settings: stored, compaction: "disabled" };
+}
+
+/** Reverses `describedSettings`. It also takes the answer of a server of 0.2.0, which hides nothing. */
+export function storedSettings({
+  settings,
+  compaction,
+}: Pick<TopicInfo, "settings" | "compaction">): TopicSettings {
+  return compaction === "enabled" ? withState(settings, true) : settings;
+}
+
+/** For a new topic that gets the records of another: it is compacted only if the original is. */
+export function settingsOfCopy(original: TopicSettings): TopicSettings {
+  const { state } = compactionOf(original);
+  return state === "none" ? original : withState(original, state === "enabled");
+}
+
+function withState(settings: TopicSettings, enabled: boolean): TopicSettings {
+  return { ...settings, [COMPACTION_ENABLED]: String(enabled) };
+}
+
+function withoutState(settings: TopicSettings): TopicSettings {
+  return Object.fromEntries(
+    Object.entries(settings).filter(([name]) => name !== COMPACTION_ENABLED),
+  );
+}
