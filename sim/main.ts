@@ -5,7 +5,7 @@
  *     npm run sim -- --seeds 42 --replicas 3 --minutes 5  one longer storm
  *     npm run sim -- --subject core                       one of the seven subjects; default: all
  *     npm run sim -- --bug double-vote --seeds 1..100     with a planted bug
- *     npm run sim -- --list-bugs                          the names of the planted bugs
+ *     npm run sim -- --list-bugs                          the planted bugs, with their effects
  *
  * The subject `cluster` runs `--replicas` whole servers, assembled as in the agent: they bootstrap
  * a cluster, add members and forward appends, and clients read from all of them. The subject `groups`
@@ -17,7 +17,7 @@
  * Exits with status 1 if a rule was violated, and prints the command that repeats the run.
  */
 import { parseArgs } from "node:util";
-import { bugNamed, BUGS, plant } from "./bugs/index.ts";
+import { bugLine, bugNamed, BUGS, plant } from "./bugs/index.ts";
 import { run, SUBJECTS, type RunOptions, type RunResult, type Subject } from "./run.ts";
 import { hashText } from "./world/index.ts";
 
@@ -76,7 +76,7 @@ function readArguments(): Arguments {
     refuse((error as Error).message);
   }
   if (values["list-bugs"]) {
-    for (const { name } of BUGS) print(name);
+    for (const bug of BUGS) print(bugLine(bug));
     process.exit(0);
   }
   const minutes = Number(values.minutes);

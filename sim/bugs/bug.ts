@@ -23,7 +23,7 @@ export interface Mistake {
   /** Occurs exactly once in the file. */
   readonly find: string;
   readonly replace: string;
-  /** The effect, for the table in `docs/planted-bugs.md`. */
+  /** The effect, as `--list-bugs` prints it. */
   readonly why: string;
 }
 

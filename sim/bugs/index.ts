@@ -21,6 +21,7 @@ import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
 
 export type { Mistake } from "./bug.ts";
 export { sweep } from "./sweep.ts";
+export { bugLine } from "./table.ts";
 export { findAgain, plant } from "./workshop.ts";
 
 export const MISTAKES: readonly Mistake[] = [

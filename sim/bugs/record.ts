@@ -19,7 +19,7 @@ import { bugTable } from "./table.ts";
 import { findAgain, plant } from "./workshop.ts";
 
 const PAGE = join(import.meta.dirname, "../../docs/planted-bugs.md");
-const TABLE = /\| bug [^]*?\n(?=\n|$)/;
+const TABLE = /\| bugs in [^]*?\n(?=\n|$)/;
 
 async function finderOf(mistake: Mistake, cpuSecondsMax: number): Promise<Finder | undefined> {
   const known = FOUND_BY[mistake.name];

@@ -1,14 +1,23 @@
 import type { Bug, Finder } from "./bug.ts";
 
-/** The table of `docs/planted-bugs.md`. */
+/** The table of `docs/planted-bugs.md`: a row for each folder of `src/`, with its first bug. */
 export function bugTable(bugs: readonly Bug[]): string {
-  const rows = bugs.map(({ name, file, why, foundBy }) => {
-    return `| \`${name}\` | ${file} | ${why} | ${finderText(foundBy)} |`;
+  const folderOf = ({ file }: Bug): string => file.split("/", 2).join("/");
+  const rows = [...new Set(bugs.map(folderOf))].sort().map((folder) => {
+    const own = bugs.filter((bug) => folderOf(bug) === folder);
+    const bySeed = own.filter(({ foundBy }) => foundBy.by === "sim").length;
+    return `| \`${folder}\` | ${bySeed} | ${own.length - bySeed} | ${own[0]?.why ?? ""} |`;
   });
-  return ["| bug | file | effect | found by |", "| --- | --- | --- | --- |", ...rows].join("\n");
+  const head = "| bugs in | found by a seed | by a script | for example |";
+  return [head, "| --- | --- | --- | --- |", ...rows].join("\n");
+}
+
+/** A line of `--list-bugs`. */
+export function bugLine({ name, file, why, foundBy }: Bug): string {
+  return `${name} (${file}): ${why}; found by ${finderText(foundBy)}`;
 }
 
 function finderText(finder: Finder): string {
-  if (finder.by === "scenario") return `scenario \`${finder.name}\``;
-  return finder.subject;
+  if (finder.by === "scenario") return `the scenario ${finder.name}`;
+  return `seed ${finder.seed} of ${finder.subject}`;
 }

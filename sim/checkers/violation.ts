@@ -47,10 +47,14 @@
  * - T4: replicas with equal logs have equal topics and producers.
  * - T5: an entry fits the topics before it.
  * - T6: the next record of a producer is not refused because of its sequence.
+ * - T7: removed and erased records leave the disk, also after a repair has brought them back.
+ * - T8: no reader gets the content of an erased record; all other records have theirs.
  *
  * Consumer groups: C1 to C8, see `sim/groups/checker.ts`.
  *
  * Consumers: W1 to W6, see `sim/consumers/checker.ts`.
+ *
+ * The archive: A1 to A5, see `sim/archive/auditor.ts`.
  *
  * Transactions: K1 to K7, see `sim/transactions/ledger.ts`.
  */
