@@ -20,7 +20,7 @@ interface CommandEntry {
 }
 
 /** All commands. Each is loaded only when it is used, so that `proglog --version` is quick. */
-export const COMMANDS: Readonly<Record<string, CommandEntry>> = {
+const COMMANDS: Readonly<Record<string, CommandEntry>> = {
   agent: {
     description: "run a server",
     load: () => import("./commands/agent.ts"),

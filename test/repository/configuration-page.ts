@@ -10,7 +10,6 @@ import { SETTINGS } from "../../src/agent/index.ts";
 import type { Setting, SettingName } from "../../src/agent/index.ts";
 import { addClientOptions } from "../../src/cli/client-options.ts";
 import { EXIT } from "../../src/cli/exit-codes.ts";
-import { COMMANDS } from "../../src/cli/program.ts";
 import * as limits from "../support/limits.ts";
 import { root } from "../support/root.ts";
 
@@ -158,55 +157,18 @@ export function settingsWithoutTopic(): string[] {
   return Object.keys(SETTINGS).filter((name) => !listed.has(name));
 }
 
-function optionRow({ flags, description, defaultValue, argChoices, ...rest }: Option): Row {
+function optionRow({ flags, description, defaultValue, defaultValueDescription }: Option): Row {
   // Some options have their default in the text, because it is a variable.
   const [, text = description, stated] = /^(.*) \(default: (.*)\)$/.exec(description) ?? [];
-  const { defaultValueDescription, mandatory } = rest;
   const known = stated ?? defaultValueDescription;
   const fixed = defaultValue === undefined ? "" : code(String(defaultValue));
-  const choices = argChoices === undefined ? "" : ` (${argChoices.map(code).join(", ")})`;
-  const fallback = known === undefined ? fixed : prose(known);
-  return [code(flags), mandatory ? "required" : fallback, `${prose(text)}${choices}`];
+  return [code(flags), known === undefined ? fixed : prose(known), prose(text)];
 }
 
 function connectionTable(): string {
   const command = new Command();
   addClientOptions(command);
   return table(["option", "default", "meaning"], command.options.map(optionRow));
-}
-
-async function commandTable(): Promise<string> {
-  const common = new Command();
-  addClientOptions(common);
-  const inOtherTables = new Set([
-    ...common.options.map(({ flags, description }) => `${flags} ${description}`),
-    "--json",
-  ]);
-  const settings = new Set(Object.keys(SETTINGS).map((name) => `--${keyOf(name)}`));
-  const rows: Row[] = [];
-  const add = (command: Command, path: string): void => {
-    const words = command.registeredArguments.map((argument) => {
-      return argument.required ? ` <${argument.name()}>` : ` [${argument.name()}]`;
-    });
-    const own = command.options.filter(({ flags, long, description, hidden, mandatory }) => {
-      if (hidden) return false;
-      const isSetting =
-        /^(?:agent|dev|backup|restore|archive .*)$/.test(path) &&
-        !mandatory &&
-        settings.has(long ?? "");
-      return !isSetting && !inOtherTables.has(`${flags} ${description}`) && flags !== "--json";
-    });
-    for (const [at, option] of own.entries()) {
-      rows.push([at === 0 ? code(`${path}${words.join("")}`) : "", ...optionRow(option)]);
-    }
-    for (const one of command.commands) add(one, `${path} ${one.name()}`);
-  };
-  for (const [name, { load }] of Object.entries(COMMANDS)) {
-    const command = new Command(name);
-    (await load()).define(command, () => Promise.resolve());
-    add(command, name);
-  }
-  return table(["command", "option", "default", "meaning"], rows);
 }
 
 function exitCodeTable(): string {
@@ -296,7 +258,6 @@ export async function withTables(page: string): Promise<string> {
   const sections = {
     settings: settingTables(),
     connection: connectionTable(),
-    commands: await commandTable(),
     "exit-codes": exitCodeTable(),
     limits: limitTable(),
   };
