@@ -26,7 +26,9 @@ const OTHER = "other";
 
 /**
  * All metrics since the start. Updates are far more frequent than collections, so an update costs
- * two look-ups and an addition, without an allocation.
+ * two look-ups and an addition, without an allocation. OpenTelemetry's instruments would look up
+ * their attributes at each measurement, which costs microseconds where a whole call costs tens of
+ * them. The price: no views, no exemplars and no push of metrics.
  */
 export class Registry {
   readonly #metrics = new Map<string, SeriesOfMetric>();

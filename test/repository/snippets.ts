@@ -33,12 +33,14 @@ export function findSnippets(markdown: string): Snippet[] {
   );
 }
 
-/** The blocks below `<!-- file: PATH PATH -->`, by path. */
+/** The blocks below `<!-- file: PATH PATH -->`, by path. Blocks with the same path are joined. */
 export function findFiles(markdown: string): Map<string, string> {
   const blocks = [...markdown.matchAll(/<!-- file: (.+) -->\n\n```\w+\n([^]*?\n)```\n/g)];
-  return new Map(
-    blocks.flatMap(([, paths = "", text = ""]) => paths.split(" ").map((path) => [path, text])),
-  );
+  const files = new Map<string, string>();
+  for (const [, paths = "", text = ""] of blocks) {
+    for (const path of paths.split(" ")) files.set(path, (files.get(path) ?? "") + text);
+  }
+  return files;
 }
 
 /**
