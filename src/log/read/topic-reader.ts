@@ -317,7 +317,7 @@ async function readSegment(segment: Segment, id: PartitionId, found: Found): Pro
     const rows = await segment.partRows(id, before, ROWS_MAX);
     for (let at = 0; at < rows.length;) {
       const runs = runsOf(wantedOf(rows.slice(at), found)).slice(0, RUNS_MAX);
-      const reads = runs.map((run) => readRun(segment, run, id, found));
+      const reads = runs.map((run) => readRun(segment, run, id, found.onRead));
       for (const { batches, isDamaged } of await Promise.all(reads)) {
         for (const batch of batches) if (!found.take(batch)) return;
         if (!isDamaged) continue;
@@ -347,7 +347,7 @@ async function readSparse(segment: Segment, id: PartitionId, found: Found): Prom
   let bytes = 0;
   for (const run of runsOf(rows)) {
     if (!found.wantsMore || bytes >= found.roomBytes) return { batches, isComplete: false };
-    const read = await readRun(segment, run, id, found);
+    const read = await readRun(segment, run, id, found.onRead);
     if (read.isDamaged) return { batches, isComplete: false };
     for (const each of read.batches) {
       batches.push(each);
@@ -425,18 +425,18 @@ function isForOthers(bytes: Uint8Array, at: number, total: number, id: Partition
   return isOnly && (topicId !== id.topicId || partition !== id.partition);
 }
 
-interface RunRead {
+export interface RunRead {
   readonly batches: readonly FoundBatch[];
   /** Whether there are more batches behind a damaged frame. */
   readonly isDamaged: boolean;
 }
 
 /** The batches of a partition that belong to these rows, up to the first damaged frame. */
-function readRun(
+export function readRun(
   segment: Segment,
   run: readonly PartRow[],
   id: PartitionId,
-  { onRead }: Found,
+  onRead?: (bytes: number) => void,
 ): Promise<RunRead> {
   const first = (run[0] as PartRow).position;
   const last = (run.at(-1) as PartRow).position;

@@ -301,6 +301,14 @@ export class Segment {
     return this.#inPartsFile((parts, file) => parts.rowsFrom(file, id, offset, count));
   }
 
+  /** The topics whose partition 0 has batches in this segment that are not emptied. */
+  async topicIds(): Promise<number[]> {
+    const known =
+      this.#indexes?.parts?.topicIds() ??
+      (await this.#inPartsFile((parts, file) => parts.topicIds(file)));
+    return known ?? (await this.#rebuildParts()).topicIds();
+  }
+
   /** The transactions that entries of this segment abort. */
   async abortedRanges(): Promise<AbortedRanges> {
     const known = this.#indexes?.parts?.aborted ?? this.#partsFile?.loadedAborted;
