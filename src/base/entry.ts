@@ -14,6 +14,8 @@ export const ENTRY_TYPE = {
   removal: 8,
   /** Changes a transactional id, or ends its transaction with markers in partitions. */
   transaction: 9,
+  /** Begins a compacted copy of a partition, switches to it, or cancels it. */
+  compaction: 10,
   /** Exists only in a log's files: several entries whose records are all removed. */
   emptied: 254,
   /** Exists only in a log's files: records what was durable before a write. */
@@ -24,7 +26,7 @@ export const ENTRY_TYPE = {
  * The highest feature level that this version supports. A log has the level of its last entry of
  * type `featureLevel`. Newer versions raise it before they write what this one cannot read.
  */
-export const FEATURE_LEVEL_MAX = 3;
+export const FEATURE_LEVEL_MAX = 4;
 
 /** The level of a log that has had topics besides `default`. */
 export const TOPICS_LEVEL = 1;
@@ -34,6 +36,9 @@ export const CONSUMERS_LEVEL = 2;
 
 /** The level of a log that has had transactional ids. */
 export const TRANSACTIONS_LEVEL = 3;
+
+/** The level of a log in which a round of compaction has begun. */
+export const COMPACTION_LEVEL = 4;
 
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);

@@ -72,6 +72,7 @@ export {
   batchHasGaps,
   type BatchHeader,
   batchProducerId,
+  batchRecordCount,
   batchSizeAt,
   claimedInflatedBytes,
   emptyBatch,
@@ -79,6 +80,7 @@ export {
   hasErasedRecords,
   type InflateInPieces,
   type InflateInPiecesOptions,
+  isCompactedAway,
   isCompressed,
   isEmptiedBatch,
   isIncompleteBatch,
@@ -87,6 +89,7 @@ export {
   splitBatches,
   stampBatch,
 } from "./records/batch.ts";
+export { CopyBatchBuilder, gapBatches } from "./records/copy-batch.ts";
 export { gapBatch, gapInPlaceOf, isGapBatch } from "./records/gap-batch.ts";
 export * from "./records/search.ts";
 export { encodeTexts } from "./records/texts.ts";

@@ -19,14 +19,17 @@
  * after a failed fsync the log accepts no more entries, because a later fsync could succeed without
  * the lost data.
  *
- * Not implemented: compaction by key, memory-mapped indexes (Node has no maintained way), and a page
- * cache (the kernel's is better).
+ * Compaction never thins out a segment. The surviving records are appended again to a hidden
+ * partition, the *copy*, and reads below a partition's own lowest offset go there.
+ *
+ * Not implemented: memory-mapped indexes (Node has no maintained way), and a page cache (the kernel's
+ * is better).
  *
  * The file formats are described in `docs/format.md`.
  */
 export { type Entry, ENTRY_TYPE, type EntryType } from "../base/index.ts";
 export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./cleanup/reclaimable.ts";
-export { nextAppendedAt, SegmentAges } from "./cleanup/segment-ages.ts";
+export { nextAppendedAt, SegmentAges, type TimeRange } from "./cleanup/segment-ages.ts";
 export { emptiedTopics, isEmptied, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
 export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
@@ -47,6 +50,12 @@ export {
   syncDirectory,
   syncDirectorySync,
 } from "./disk/real-disk.ts";
+export {
+  type CompactionStep,
+  decodeCompaction,
+  encodeCompaction,
+  type Tombstones,
+} from "./format/compaction-entry.ts";
 export type { Control, SideState } from "./format/control-entries.ts";
 export { withoutRemoved } from "./format/emptied-entries.ts";
 export { checkFeatureLevel, ENTRY_HEADER_BYTES, FENCE_BYTES } from "./format/entry.ts";
@@ -74,6 +83,7 @@ export {
   offsetsOf,
   PART_HEAD_BYTES,
   type PartitionId,
+  type PartOrigin,
   partsIn,
   partsOf,
   type Removal,
@@ -89,6 +99,7 @@ export {
 export { logWire } from "./format/wire.ts";
 export { Log } from "./log.ts";
 export type { LogOptions } from "./options.ts";
+export type { CommittedPartition, PartitionReads } from "./read/committed-partition.ts";
 export {
   findPartition,
   partitionNamed,
@@ -98,7 +109,7 @@ export {
   topicWithId,
 } from "./read/partitions.ts";
 export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
-export type { CommittedPartition, PartitionReads } from "./read/topic-reader.ts";
+export { awaitsCopy, type FoundBatch } from "./read/topic-reader.ts";
 export type { ConfigurationAt, TermRun } from "./recovery/history.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
 export type { EntrySource, InTurn } from "./recovery/repair.ts";
@@ -106,6 +117,7 @@ export { Indexes, OffsetIndex } from "./segment/indexes.ts";
 export { type Cursor, cursorAfter, type DamagedRange } from "./segment/scan.ts";
 export { TopicRows } from "./segment/side-search.ts";
 export { CommittedTopics } from "./topics/committed-topics.ts";
+export { checkCompaction } from "./topics/compaction-rules.ts";
 export {
   checkErasure,
   entryWithoutErased,
@@ -115,7 +127,13 @@ export {
 } from "./topics/erasures.ts";
 export { erasuresIn, topicsIn } from "./topics/log-state.ts";
 export { planChange, type TopicRequest } from "./topics/topic-changes.ts";
-export { flagsOfTable, type Partition, type Topic, TopicTable } from "./topics/topic-table.ts";
+export {
+  type Copy,
+  flagsOfTable,
+  type Partition,
+  type Topic,
+  TopicTable,
+} from "./topics/topic-table.ts";
 export { encodeEnd, type EndOptions, successorOf } from "./topics/transaction-end.ts";
 export {
   OPEN_BYTES,

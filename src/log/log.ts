@@ -7,6 +7,7 @@ import { ErasedSegments } from "./cleanup/erased-segments.ts";
 import { Reclaim } from "./cleanup/reclaim.ts";
 import { dropCountMax, planRetention } from "./cleanup/retention.ts";
 import { SegmentAges } from "./cleanup/segment-ages.ts";
+import type { TimeRange } from "./cleanup/segment-ages.ts";
 import { TopicRetention } from "./cleanup/topic-retention.ts";
 import { planTotalCut } from "./cleanup/total-retention.ts";
 import type { TotalCut, TotalRule } from "./cleanup/total-retention.ts";
@@ -26,10 +27,11 @@ import { SpaceGuard } from "./free-space.ts";
 import * as limits from "./limits.ts";
 import { resolveLogOptions } from "./options.ts";
 import type { LogOptions, ResolvedLogOptions } from "./options.ts";
+import { CommittedPartition } from "./read/committed-partition.ts";
 import { Reader, readTwice } from "./read/reader.ts";
 import type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
 import { TailCache } from "./read/tail-cache.ts";
-import { CommittedPartition, TopicReader } from "./read/topic-reader.ts";
+import { TopicReader } from "./read/topic-reader.ts";
 import {
   lastConfiguration,
   lastLogStart,
@@ -508,6 +510,11 @@ export class Log implements AsyncDisposable {
     return planRetention(facts, logStart, { agesMs, commitIndex, topicFront: this.#topicFront });
   }
 
+  /** The times of entries that are certainly older than a limit, even if a clock was wrong. */
+  olderThan(limitMs: number, nowMs: number): TimeRange {
+    return this.#ages.olderThan(this.lastAppendedAt, nowMs, limitMs);
+  }
+
   /** The first index that a topic needs. */
   get #topicFront(): number {
     const hasTopics = this.control.featureLevel >= TOPICS_LEVEL;
@@ -520,10 +527,9 @@ export class Log implements AsyncDisposable {
    */
   async planTopicRemovals(nowMs: number): Promise<Removal[]> {
     await this.#topicRetention.findFront();
-    const { lastAppendedAt } = this;
     return this.#topicRetention.planRemovals({
       agesMs: (limitMs) => this.#ages.of(this.#segments.all, nowMs, limitMs),
-      olderThan: (limitMs) => this.#ages.olderThan(lastAppendedAt, nowMs, limitMs),
+      olderThan: (limitMs) => this.olderThan(limitMs, nowMs),
     });
   }
 
@@ -532,8 +538,7 @@ export class Log implements AsyncDisposable {
    * of `planTopicRemovals` are committed.
    */
   planBatchRemovals(nowMs: number, mayContinue: () => boolean = () => true): Promise<Removal[]> {
-    const olderThan = (limitMs: number) =>
-      this.#ages.olderThan(this.lastAppendedAt, nowMs, limitMs);
+    const olderThan = (limitMs: number): TimeRange => this.olderThan(limitMs, nowMs);
     return this.#batchRetention.planRemovals({ olderThan, mayContinue });
   }
 
@@ -547,7 +552,7 @@ export class Log implements AsyncDisposable {
   ): Promise<number | undefined> {
     const { retentionMs } = this.control.logStart;
     if (retentionMs === 0) return undefined;
-    const old = this.#ages.olderThan(this.lastAppendedAt, nowMs, retentionMs);
+    const old = this.olderThan(retentionMs, nowMs);
     const limitOffset = this.#segments.forOffset(this.lowestOffset)?.end.offset ?? 0;
     return expiredEnd(this, old, { retentionMs, limitOffset, commitIndex });
   }

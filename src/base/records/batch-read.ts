@@ -58,6 +58,8 @@ export class RecordCursor {
   valueEnd = -1;
   headersStart = 0;
   headerCount = 0;
+  /** The position of the key's length. Key, value and headers follow up to `contentEnd`. */
+  contentStart = 0;
 
   readonly #options: ReadBatchOptions;
   readonly #reader = new VarintReader(NO_BYTES, 0, 0);
@@ -117,6 +119,11 @@ export class RecordCursor {
   /** The number of bytes after the current record. */
   get unreadBytes(): number {
     return this.#reader.end - this.#reader.at;
+  }
+
+  /** The position after the current record. */
+  get contentEnd(): number {
+    return this.#reader.at;
   }
 
   /** The size of the current record's key, value and headers, with the length fields of the headers. */
@@ -290,6 +297,7 @@ export class RecordCursor {
 
   #readKeyAndValue(end: number): void {
     const reader = this.#reader;
+    this.contentStart = reader.at;
     const keyLength = reader.read();
     if (!(keyLength >= -1)) throw this.#broken("key");
     this.keyStart = keyLength < 0 ? -1 : reader.at;

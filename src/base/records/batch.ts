@@ -35,6 +35,8 @@ export const BATCH_ATTRIBUTES = {
   control: 0x20,
   /** The bits that clients may set. */
   knownMask: 0x3f,
+  /** Only in an emptied batch, which no client gets: a compacted copy has its surviving records. */
+  compacted: 0x2000,
   /** Set by the log: records of the batch were erased. Kafka does not define this bit. */
   erased: 0x4000,
 } as const;
@@ -185,6 +187,10 @@ export function batchProducerId(bytes: Uint8Array): number {
   return getInt32(bytes, PRODUCER_ID_AT) * 4294967296 + getUint32(bytes, PRODUCER_ID_AT + 4);
 }
 
+export function batchRecordCount(bytes: Uint8Array): number {
+  return getInt32(bytes, 57);
+}
+
 /** Whether some offsets of a batch have no record, because records were removed. */
 export function batchHasGaps(bytes: Uint8Array): boolean {
   return getInt32(bytes, 57) !== getInt32(bytes, 23) + 1;
@@ -208,13 +214,17 @@ export function isIncompleteBatch(batch: Uint8Array): boolean {
  * producer's stamp and the bits of transactions stay, because the state of a log depends on them. In
  * place of the checksum, it has the size that the batch had when it was appended: `formerBytes`.
  */
-export function emptyBatch(batch: Uint8Array, formerBytes: number = batch.length): Uint8Array {
+export function emptyBatch(
+  batch: Uint8Array,
+  formerBytes: number = batch.length,
+  isCompacted = false,
+): Uint8Array {
   if (isEmptiedBatch(batch)) return batch;
   const emptied = new Uint8Array(batch.subarray(0, BATCH_OVERHEAD_BYTES));
   putInt32(emptied, 8, BATCH_OVERHEAD_BYTES - BATCH_PREFIX_BYTES);
   putInt32(emptied, CRC_AT, formerBytes);
   const { transactional, control } = BATCH_ATTRIBUTES;
-  emptied[BATCH_CRC_START] = 0;
+  emptied[BATCH_CRC_START] = isCompacted ? BATCH_ATTRIBUTES.compacted >>> 8 : 0;
   emptied[ATTRIBUTES_LOW_BYTE] = (batch[ATTRIBUTES_LOW_BYTE] as number) & (transactional | control);
   emptied.fill(0, BASE_TIMESTAMP_AT, PRODUCER_ID_AT);
   return emptied;
@@ -223,6 +233,12 @@ export function emptyBatch(batch: Uint8Array, formerBytes: number = batch.length
 /** Whether the records of a batch are removed. A gap batch has none either, but is not removed. */
 export function isEmptiedBatch(batch: Uint8Array): boolean {
   return batch.length === BATCH_OVERHEAD_BYTES && !hasErasedRecords(batch);
+}
+
+/** Whether a batch was emptied because a compacted copy has taken its place. */
+export function isCompactedAway(batch: Uint8Array): boolean {
+  const isMarked = ((batch[BATCH_CRC_START] as number) & (BATCH_ATTRIBUTES.compacted >>> 8)) !== 0;
+  return isMarked && isEmptiedBatch(batch);
 }
 
 /** The size of a batch before its records were removed. */

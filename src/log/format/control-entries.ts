@@ -47,6 +47,7 @@ export function controlAfter(control: Control, entry: Entry): Control {
     case ENTRY_TYPE.producerCreated:
     case ENTRY_TYPE.topic:
     case ENTRY_TYPE.removal:
+    case ENTRY_TYPE.compaction:
     case ENTRY_TYPE.emptied:
     case ENTRY_TYPE.fence:
       return control;

@@ -15,8 +15,11 @@ import { withPayload } from "./entry.ts";
 import { DEFAULT_PARTITION, offsetsOf, partsIn, payloadWithParts } from "./topic-entry.ts";
 import type { PartitionId } from "./topic-entry.ts";
 
-/** Whether all records of a partition below an offset are removed for good. */
-export type IsRemoved = (id: PartitionId, endOffset: number) => boolean;
+/**
+ * Whether all records of a partition below an offset are removed for good. `compacted`: they are, but
+ * a copy has the survivors, so a replica that gets the emptied batch must not take its offsets for deleted.
+ */
+export type IsRemoved = (id: PartitionId, endOffset: number) => boolean | "compacted";
 
 /**
  * The entry without its removed records; the same one if there are none. All fields stay, and of each
@@ -27,13 +30,15 @@ export function withoutRemoved(entry: Entry, isRemoved: IsRemoved): Entry {
   const { type, payload, baseOffset, recordCount } = entry;
   if (type === ENTRY_TYPE.records) {
     const goes = !isEmptiedBatch(payload) && isRemoved(DEFAULT_PARTITION, baseOffset + recordCount);
-    return goes ? withPayload(entry, emptyBatch(payload)) : entry;
+    return goes === false ? entry : withPayload(entry, emptyBatch(payload));
   }
   const parts = partsIn(entry);
   const left = parts.map((part) => {
     const goes = !isEmptiedBatch(part.batch) && isRemoved(part, offsetsOf(part.batch).to);
-    const { topicId, partition, batch, formerBytes } = part;
-    return goes ? { topicId, partition, batch: emptyBatch(batch, formerBytes), formerBytes } : part;
+    if (goes === false) return part;
+    const { topicId, partition, formerBytes } = part;
+    const batch = emptyBatch(part.batch, formerBytes, goes === "compacted");
+    return { topicId, partition, batch, formerBytes };
   });
   const isSame = left.every((part, i) => part === parts[i]);
   return isSame ? entry : withPayload(entry, payloadWithParts(entry, left));

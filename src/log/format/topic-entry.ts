@@ -3,6 +3,7 @@
  * entry that created it, so an id is never used again, not even for a topic with the same name.
  */
 import {
+  assert,
   BATCH_OVERHEAD_BYTES,
   batchBaseOffset,
   batchEndOffset,
@@ -49,11 +50,24 @@ export interface TopicPart extends PartitionId {
   readonly batch: Uint8Array;
   /** The size that the batch had when it was appended, if records of it were erased. */
   readonly formerBytes?: number | undefined;
+  /** Every batch of a copy has it, until it is emptied. */
+  readonly origin?: PartOrigin | undefined;
+}
+
+/**
+ * The partition whose records a batch of a copy has. With it, an erasure finds them in former copies
+ * too, which no table knows any more.
+ */
+export interface PartOrigin extends PartitionId {
+  /** When the newest of its source batches was appended. */
+  readonly appendedAt: number;
 }
 
 /**
  * The bytes before each batch: topic id u64 · partition u32 · bytes of the batch u32. A batch with
- * erased records is followed by its former size u32, which the bytes of the batch include.
+ * erased records is followed by its former size u32. In a copy, the highest bit of that is set, and
+ * the origin stands before it: topic id u64 · partition u32 · time of the append u64. The bytes of the
+ * batch include all this.
  */
 export const PART_HEAD_BYTES = 16;
 
@@ -83,10 +97,17 @@ export function readPartHead(
 }
 
 export const FORMER_BYTES = 4;
+const ORIGIN_BYTES = 20;
+const HAS_ORIGIN = 2 ** 31;
+
+function bytesOf({ batch, origin }: TopicPart): number {
+  const isCopy = origin !== undefined;
+  if (hasErasedRecords(batch)) return batch.length + FORMER_BYTES + (isCopy ? ORIGIN_BYTES : 0);
+  assert(!isCopy, "the batches of a copy have the attribute `erased`");
+  return batch.length;
+}
 
 export function encodeParts(parts: readonly TopicPart[]): Uint8Array {
-  const bytesOf = ({ batch }: TopicPart): number =>
-    batch.length + (hasErasedRecords(batch) ? FORMER_BYTES : 0);
   const length = parts.reduce((sum, part) => sum + PART_HEAD_BYTES + bytesOf(part), 0);
   const payload = new Uint8Array(length);
   let at = 0;
@@ -95,7 +116,14 @@ export function encodeParts(parts: readonly TopicPart[]): Uint8Array {
     payload.set(part.batch, at);
     at += part.batch.length;
     if (!hasErasedRecords(part.batch)) continue;
-    putU32(payload, at, formerPartBytes(part));
+    const { origin } = part;
+    if (origin !== undefined) {
+      putU64(payload, at, origin.topicId);
+      putU32(payload, at + 8, origin.partition);
+      putU64(payload, at + 12, origin.appendedAt);
+      at += ORIGIN_BYTES;
+    }
+    putU32(payload, at, formerPartBytes(part) + (origin === undefined ? 0 : HAS_ORIGIN));
     at += FORMER_BYTES;
   }
   return payload;
@@ -153,14 +181,29 @@ export function partsOf(payload: Uint8Array, start = 0): TopicPart[] {
     const topicId = safe(getU64(payload, at));
     const partition = getU32(payload, at + 8);
     const batch = payload.subarray(batchAt, end);
-    if (hasErasedRecords(batch)) {
-      const batchEnd = end - FORMER_BYTES;
-      const formerBytes = getU32(payload, batchEnd);
-      parts.push({ topicId, partition, batch: payload.subarray(batchAt, batchEnd), formerBytes });
-    } else parts.push({ topicId, partition, batch });
+    const part = { topicId, partition, batch };
+    parts.push(hasErasedRecords(batch) ? withoutTrailer(part) : part);
     at = end;
   }
   return parts;
+}
+
+/** Separates a batch from the numbers that follow it. */
+function withoutTrailer({ topicId, partition, batch: bytes }: TopicPart): TopicPart {
+  const formerAt = bytes.length - FORMER_BYTES;
+  const former = getU32(bytes, formerAt);
+  if (former < HAS_ORIGIN) {
+    return { topicId, partition, batch: bytes.subarray(0, formerAt), formerBytes: former };
+  }
+  const at = formerAt - ORIGIN_BYTES;
+  if (at < BATCH_OVERHEAD_BYTES) throw malformed("a batch of a copy is truncated");
+  const origin = {
+    topicId: safe(getU64(bytes, at)),
+    partition: getU32(bytes, at + 8),
+    appendedAt: safe(getU64(bytes, at + 12)),
+  };
+  const batch = bytes.subarray(0, at);
+  return { topicId, partition, batch, formerBytes: former - HAS_ORIGIN, origin };
 }
 
 /** The offsets of a batch: that of its first record, and the one after its last. */

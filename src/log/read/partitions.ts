@@ -10,7 +10,7 @@ import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { Partition } from "../topics/topic-table.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
-import type { PartitionReads } from "./topic-reader.ts";
+import type { PartitionReads } from "./committed-partition.ts";
 
 interface KnownTopic extends TopicState {
   /** The same objects as long as the topic exists. */
@@ -47,6 +47,8 @@ export function findPartition(table: TopicTable, of: TopicPartition): PartitionI
 
 /** The committed records of a partition. The offsets throw `UNKNOWN_LOG` after its deletion. */
 export interface PartitionRecords extends PartitionReads, PartitionId {
+  /** Whether it has a copy, or its policy allows one, so that the batch with an offset can change. */
+  readonly isCompacted: boolean;
   /** One past the highest committed offset. */
   readonly highWatermark: number;
   /** Where the oldest open transaction begins, but at least the lowest offset; else the high watermark. */
@@ -94,6 +96,7 @@ export class Partitions {
 class DefaultRecords implements PartitionRecords {
   readonly topicId: number = DEFAULT_TOPIC_ID;
   readonly partition: number = 0;
+  readonly isCompacted: boolean = false;
   /** The owner of the high watermark calls them when it rises. */
   readonly listeners: Set<() => void> = new Set<() => void>();
   readonly #log: PartitionReads;

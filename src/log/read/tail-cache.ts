@@ -40,7 +40,7 @@ interface CachedPartition extends PartitionId {
 
 /**
  * The most recent batches of all topics, kept in memory so that readers at the end of a partition
- * need no disk reads. Limited in bytes; the oldest are removed first.
+ * need no disk reads. Limited in bytes; the oldest are removed first. Copies are left out.
  */
 export class TailCache {
   readonly #bytesMax: number;
@@ -63,6 +63,8 @@ export class TailCache {
       this.#add({ index, from, to, batch: payload, partition, transaction: undefined });
     } else {
       for (const part of partsIn(entry)) {
+        // A round would displace all batches that readers at the end of a partition want.
+        if (part.origin !== undefined) continue;
         const { batch } = part;
         const { from, to } = offsetsOf(batch);
         const partition = this.#partitionFor(part);

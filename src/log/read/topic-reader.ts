@@ -1,12 +1,12 @@
 import {
   ENTRY_TYPE,
+  isCompactedAway,
   isEmptiedBatch,
   isTransactionalBatch,
   offsetOutOfRange,
   ProglogError,
-  unknownTopic,
 } from "../../base/index.ts";
-import type { Entry } from "../../base/index.ts";
+import type { Entry, Isolation } from "../../base/index.ts";
 import { FileWindow } from "../disk/file-window.ts";
 import {
   BAD_FRAME,
@@ -29,14 +29,10 @@ import * as limits from "../limits.ts";
 import type { PartRow } from "../segment/parts-index.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
-import type { CommittedTopics } from "../topics/committed-topics.ts";
-import { withoutErased } from "../topics/erasures.ts";
-import type { Partition, TopicRow, TopicTable } from "../topics/topic-table.ts";
+import type { TopicRow, TopicTable } from "../topics/topic-table.ts";
 import { AheadBudget, SegmentsAhead } from "./read-ahead.ts";
-import { readTwice } from "./reader.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
-import type { TailCache } from "./tail-cache.ts";
-import { isUntracked, TransactionFilter } from "./transaction-filter.ts";
+import { TransactionFilter } from "./transaction-filter.ts";
 import type { PlacedBatch } from "./transaction-filter.ts";
 
 /** Rows of the index that are read and followed at once. */
@@ -51,9 +47,12 @@ const RUNS_MAX = 8;
 const EMPTY_SEGMENTS_MAX = 8;
 
 export interface FoundBatch extends PlacedBatch {
+  /** In a copy, that of its newest source batch. */
   readonly appendedAt: number;
   /** Its size when it was appended. */
   readonly formerBytes: number;
+  /** In a copy, the partition whose records it has. */
+  readonly origin?: PartitionId | undefined;
 }
 
 interface TopicReadOptions extends ReadBatchesOptions {
@@ -95,15 +94,16 @@ export class TopicReader {
     return found.batches.length > 0 ? found.batches : this.#search(id, offset, options);
   }
 
-  /** The same as a reader with `options.isolation` gets them. `table` has the committed topics. */
-  async readVisible(
+  /**
+   * The result of `read` as a reader with this isolation gets it; at least the first batch. `table` has
+   * the committed topics.
+   */
+  visible(
     id: PartitionId,
-    offset: number,
-    options: ReadBatchesOptions,
+    found: readonly FoundBatch[],
+    isolation: Isolation | undefined,
     table: TopicTable,
-  ): Promise<Uint8Array[]> {
-    const found = await this.read(id, offset, options);
-    const { isolation } = options;
+  ): Uint8Array[] | Promise<Uint8Array[]> {
     if (isolation === "uncommitted" || !found.some(({ batch }) => isTransactionalBatch(batch))) {
       return found.map(({ batch }) => batch);
     }
@@ -166,6 +166,7 @@ export class TopicReader {
     );
     let end = options.limitOffset;
     let removedTo: number | undefined;
+    let isCompacted = false;
     for (const segment of all.slice(all.indexOf(start))) {
       const found = new Found(offset, options);
       await this.#readSegment(segment, id, found);
@@ -173,13 +174,15 @@ export class TopicReader {
         await segment.reading(() => scanWhole(segment, id, found));
       if (found.batches.length > 0) return found.batches;
       removedTo = found.removedTo ?? removedTo;
+      isCompacted ||= found.isCompacted;
       if (found.gapEnd === undefined) continue;
       end = found.gapEnd;
       if (removedTo !== undefined) removedTo = end;
       break;
     }
-    if (removedTo !== undefined) throw offsetOutOfRange(offset, { lowestOffset: removedTo });
-    throw lost(offset, end);
+    if (removedTo === undefined) throw lost(offset, end);
+    if (isCompacted) throw missingCopy(offset, removedTo);
+    throw offsetOutOfRange(offset, { lowestOffset: removedTo });
   }
 }
 
@@ -228,6 +231,7 @@ class Found {
   #hasGap = false;
   #gapEnd: number | undefined;
   #removedTo: number | undefined;
+  #isCompacted = false;
 
   constructor(offset: number, { maxBytes, limitOffset, onRead }: TopicReadOptions) {
     this.onRead = onRead;
@@ -272,6 +276,11 @@ class Found {
     return this.#removedTo;
   }
 
+  /** Whether some of those were compacted, so that a copy has their survivors. */
+  get isCompacted(): boolean {
+    return this.#isCompacted;
+  }
+
   /** Returns false if no batch after this one is wanted. */
   take(batch: FoundBatch): boolean {
     if (this.#isFull || this.#gapEnd !== undefined) return false;
@@ -279,6 +288,7 @@ class Found {
     // A follower can get it before the entry that removes its records.
     if (isEmptiedBatch(batch.batch)) {
       this.#removedTo = batch.to;
+      this.#isCompacted ||= isCompactedAway(batch.batch);
       return true;
     }
     if (batch.from > this.#next) {
@@ -385,12 +395,14 @@ async function scanWhole(segment: Segment, id: PartitionId, found: Found): Promi
 }
 
 function batchesIn(entry: Entry, id: PartitionId): FoundBatch[] {
-  const { index, appendedAt } = entry;
+  const { index } = entry;
   return partsIn(entry)
     .filter(({ topicId, partition }) => topicId === id.topicId && partition === id.partition)
     .map((part) => {
       const { from, to } = offsetsOf(part.batch);
-      return { from, to, index, appendedAt, batch: part.batch, formerBytes: formerPartBytes(part) };
+      const { batch, origin } = part;
+      const { appendedAt } = origin ?? entry;
+      return { from, to, index, appendedAt, batch, formerBytes: formerPartBytes(part), origin };
     });
 }
 
@@ -472,131 +484,26 @@ export function readRun(
   });
 }
 
+const AWAITS = "copy";
+
+/** The error for records that other replicas have compacted, before this one has their copy. */
+export function missingCopy(offset: number, end: number): ProglogError {
+  return new ProglogError(
+    "DATA_LOSS",
+    `the records at offsets ${offset} to ${end - 1} were compacted or deleted, and this server lacks the later entries with the result: use a server that is further ahead`,
+    { details: { from_offset: String(offset), to_offset: String(end), awaits: AWAITS } },
+  );
+}
+
+/** Whether an error is one of `missingCopy`. It ends when the replica has caught up. */
+export function awaitsCopy(error: unknown): boolean {
+  return error instanceof ProglogError && error.details["awaits"] === AWAITS;
+}
+
 function lost(offset: number, end: number): ProglogError {
   return new ProglogError(
     "DATA_LOSS",
     `the records at offsets ${offset} to ${end - 1} are damaged on this server's disk`,
     { details: { from_offset: String(offset), to_offset: String(end) } },
   );
-}
-
-/** The records of one partition. `Log` has the same methods for `default`. */
-export interface PartitionReads {
-  /** The first readable offset. */
-  readonly lowestOffset: number;
-  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined;
-  readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]>;
-  offsetAtTime(timestampMs: number): Promise<number | undefined>;
-}
-
-/** The committed records of a partition of a topic. Throws `UNKNOWN_LOG` after its deletion. */
-export class CommittedPartition implements PartitionReads, PartitionId {
-  readonly topicId: number;
-  readonly partition: number;
-  readonly #name: string;
-  readonly #topics: CommittedTopics;
-  readonly #tail: TailCache;
-  readonly #reader: TopicReader;
-
-  constructor(
-    { topicId, partition, topic }: Partition,
-    topics: CommittedTopics,
-    tail: TailCache,
-    reader: TopicReader,
-  ) {
-    this.topicId = topicId;
-    this.partition = partition;
-    this.#name = topic.name;
-    this.#topics = topics;
-    this.#tail = tail;
-    this.#reader = reader;
-  }
-
-  /** Whether the topic still exists. */
-  get exists(): boolean {
-    return this.#topics.table.partition(this) !== undefined;
-  }
-
-  get lowestOffset(): number {
-    return this.#topics.lowestOffsetOf(this.#state);
-  }
-
-  /** One past the highest committed offset. */
-  get highWatermark(): number {
-    return this.#state.nextOffset;
-  }
-
-  get stableOffset(): number {
-    return Math.max(this.#state.stableOffset, this.lowestOffset);
-  }
-
-  readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
-    const { table } = this.#topics;
-    // A partition that is not committed yet has no removed records.
-    if (offset < (table.partition(this)?.lowestOffset ?? 0)) return undefined;
-    const { maxBytes, limitOffset, isolation } = this.#belowOpen(options);
-    if (offset >= limitOffset) return [];
-    const batches = this.#tail.read(offset, limitOffset, maxBytes, this, isolation);
-    if (!table.isIncomplete || isolation === "uncommitted") return batches;
-    return batches?.some((batch) => isUntracked(batch, table)) === true ? undefined : batches;
-  }
-
-  async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
-    if (offset >= options.limitOffset) return [];
-    const cached = this.readCached(offset, options);
-    if (cached !== undefined) return cached;
-    const { table } = this.#topics;
-    const stable = this.#belowOpen(options);
-    const batches = await readTwice(
-      offset,
-      () => this.lowestOffset,
-      () => this.#reader.readVisible(this, offset, stable, table),
-    );
-    return withoutErased(this, batches, table.erasures);
-  }
-
-  /** The options with a limit that is not above the first record of an open transaction. */
-  #belowOpen(options: ReadBatchesOptions): ReadBatchesOptions {
-    const { maxBytes, limitOffset, isolation } = options;
-    if (isolation === "uncommitted") return options;
-    const first = this.#topics.table.transactions.firstOpenOffset(this) ?? limitOffset;
-    return first >= limitOffset ? options : { maxBytes, limitOffset: first, isolation };
-  }
-
-  /**
-   * The first offset of the first batch appended at or after a time. Batches are in the order of
-   * time, so a binary search over the offsets finds it.
-   */
-  async offsetAtTime(timestampMs: number): Promise<number | undefined> {
-    const limitOffset = this.highWatermark;
-    let low = this.lowestOffset;
-    let high = limitOffset;
-    while (low < high) {
-      const middle = Math.floor((low + high) / 2);
-      const [found] = await this.#read(middle, { maxBytes: 1, limitOffset });
-      if (found === undefined) break;
-      if (found.appendedAt < timestampMs) low = found.to;
-      else high = Math.max(low, Math.min(found.from, middle));
-    }
-    return low < limitOffset ? Math.max(low, this.lowestOffset) : undefined;
-  }
-
-  /** Calls back after each commit that changes the partition, and when it is deleted. */
-  onCommit(listener: () => void): () => void {
-    return this.#topics.watch(this, listener);
-  }
-
-  #read(offset: number, options: ReadBatchesOptions): Promise<FoundBatch[]> {
-    return readTwice(
-      offset,
-      () => this.lowestOffset,
-      () => this.#reader.read(this, offset, options),
-    );
-  }
-
-  get #state(): Partition {
-    const state = this.#topics.table.partition(this);
-    if (state === undefined) throw unknownTopic(this.#name);
-    return state;
-  }
 }

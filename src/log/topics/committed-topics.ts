@@ -1,5 +1,12 @@
-import { BATCH_OVERHEAD_BYTES, Deque, ENTRY_TYPE, isEmptiedBatch } from "../../base/index.ts";
+import {
+  BATCH_OVERHEAD_BYTES,
+  Deque,
+  ENTRY_TYPE,
+  isCompactedAway,
+  isEmptiedBatch,
+} from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
+import { decodeCompaction } from "../format/compaction-entry.ts";
 import {
   decodeRemovals,
   decodeTopicChange,
@@ -15,7 +22,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
 import { RecordCounts } from "./record-counts.ts";
-import { TopicTable } from "./topic-table.ts";
+import { Copy, TopicTable } from "./topic-table.ts";
 import type { Partition } from "./topic-table.ts";
 
 const ABOUT_TOPICS: ReadonlySet<number> = new Set([
@@ -23,6 +30,7 @@ const ABOUT_TOPICS: ReadonlySet<number> = new Set([
   ENTRY_TYPE.topic,
   ENTRY_TYPE.removal,
   ENTRY_TYPE.transaction,
+  ENTRY_TYPE.compaction,
 ]);
 
 /** Whether an entry needs feature level 1. */
@@ -73,7 +81,8 @@ export class CommittedTopics {
 
   /**
    * The first offset of a partition that can be read. Other replicas may have removed records from
-   * their disks, and this one gets the entries without them before it gets their removal.
+   * their disks, and this one gets the entries without them before it gets their removal. Records
+   * that compaction has emptied do not count: a reader that began behind them would miss keys.
    */
   lowestOffsetOf(partition: Partition): number {
     const { lowestOffset } = partition;
@@ -86,7 +95,7 @@ export class CommittedTopics {
     return this.#removals;
   }
 
-  /** Another number after each erasure of records. */
+  /** Another number after each erasure of records, and after each switch to a copy. */
   get erasures(): number {
     return this.#erasures;
   }
@@ -124,6 +133,9 @@ export class CommittedTopics {
         for (const range of abortedIn(next)) this.#cache?.abort(range);
       if (next.type === ENTRY_TYPE.removal && decodeRemovals(next.payload).erasures.length > 0)
         this.#noteErased();
+      // The batches in memory stay: none below a partition's own lowest offset is read.
+      if (next.type === ENTRY_TYPE.compaction && decodeCompaction(next.payload).kind === "switch")
+        this.#erasures += 1;
     }
     this.#index = Math.max(this.#index, index);
   }
@@ -188,7 +200,9 @@ export class CommittedTopics {
     this.table.apply(entry);
     this.records.after(parts);
     for (const part of parts) {
-      if (isEmptiedBatch(part.batch)) this.#emptied.set(keyOf(part), offsetsOf(part.batch).to);
+      const isRemoved = isEmptiedBatch(part.batch) && !isCompactedAway(part.batch);
+      if (isRemoved && !(this.table.partition(part) instanceof Copy))
+        this.#emptied.set(keyOf(part), offsetsOf(part.batch).to);
     }
   }
 

@@ -290,7 +290,7 @@ export function entryWithoutErased(entry: Entry, erasures: Erasures): Promise<En
   if (type === ENTRY_TYPE.records) {
     return isConcerned(DEFAULT_PARTITION, payload) ? recordsWithout(copy(), erasures) : undefined;
   }
-  const isWanted = partsIn(entry).some((part) => isConcerned(part, part.batch));
+  const isWanted = partsIn(entry).some((part) => isConcerned(part.origin ?? part, part.batch));
   return isWanted ? partsWithout(copy(), erasures) : undefined;
 }
 
@@ -301,9 +301,9 @@ async function recordsWithout(entry: Entry, erasures: Erasures): Promise<Entry> 
 async function partsWithout(entry: Entry, erasures: Erasures): Promise<Entry> {
   const parts = await Promise.all(
     partsIn(entry).map(async (part) => {
-      const batch = await eraseIn(part, part.batch, erasures);
-      const { topicId, partition } = part;
-      return { topicId, partition, batch, formerBytes: formerPartBytes(part) };
+      const { topicId, partition, origin } = part;
+      const batch = await eraseIn(origin ?? part, part.batch, erasures);
+      return { topicId, partition, batch, formerBytes: formerPartBytes(part), origin };
     }),
   );
   const payload = payloadWithParts(entry, parts);

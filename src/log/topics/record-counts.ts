@@ -2,7 +2,7 @@ import { isGapBatch, isMarkerBatch } from "../../base/index.ts";
 import { offsetsOf } from "../format/topic-entry.ts";
 import type { PartitionId, TopicPart } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
-import type { Partition, TopicTable } from "./topic-table.ts";
+import type { Copy, Partition, TopicTable } from "./topic-table.ts";
 
 /**
  * Counts the records in a range of offsets without reading them, for the lag of groups. The table has
@@ -10,7 +10,7 @@ import type { Partition, TopicTable } from "./topic-table.ts";
  *
  * The count is an estimate for aborted records that lie between other ones, and for offsets from before
  * the start of the server or beyond `limits.hiddenPointsMax`. Even then it is 0 exactly after the last
- * record, unless that is behind an open transaction.
+ * record, unless that is behind an open transaction. It is also an estimate for a part of a copy.
  */
 export class RecordCounts {
   readonly #table: TopicTable;
@@ -23,9 +23,17 @@ export class RecordCounts {
   /** The records from `from` up to `to` or the stable offset. 0 for an unknown partition. */
   count(id: PartitionId, from: number, to: number): number {
     const partition = this.#table.partition(id);
-    const counts = this.#table.transactions.countsOf(id);
-    const end = Math.min(to, partition?.stableOffset ?? 0, counts?.visibleEnd ?? Infinity);
-    if (partition === undefined || from >= end) return 0;
+    if (partition === undefined) return 0;
+    const { copy, ownLowestOffset } = partition;
+    if (copy === undefined) return this.#countOwn(partition, from, to);
+    const own = this.#countOwn(partition, Math.max(from, ownLowestOffset), to);
+    return countCopied(copy, from, to) + own;
+  }
+
+  #countOwn(partition: Partition, from: number, to: number): number {
+    const counts = this.#table.transactions.countsOf(partition);
+    const end = Math.min(to, partition.stableOffset, counts?.visibleEnd ?? Infinity);
+    if (from >= end) return 0;
     if (counts === undefined) return end - from;
     const curve = this.#curves.get(partition) ?? this.#newCurve(partition);
     // Before an open transaction, the table does not tell where the last record is.
@@ -72,6 +80,13 @@ export class RecordCounts {
   #newCurve(partition: Partition): HiddenCurve {
     return new HiddenCurve(partition.stableOffset, this.#hiddenIn(partition));
   }
+}
+
+/** Takes the records of a copy to be spread evenly over the offsets up to the last one. */
+function countCopied({ state }: Copy, from: number, to: number): number {
+  const { firstOffset, records, recordsEnd } = state;
+  const offsets = Math.min(to, recordsEnd) - Math.max(from, firstOffset);
+  return offsets > 0 ? Math.ceil(records * (offsets / (recordsEnd - firstOffset))) : 0;
 }
 
 /** With fewer points, there would be none to drop. */

@@ -1,6 +1,7 @@
 import {
   Arena,
   batchHasGaps,
+  batchRecordCount,
   ENTRY_TYPE,
   getU32,
   getU64,
@@ -10,10 +11,13 @@ import {
   putU32,
   putU64,
 } from "../../base/index.ts";
-import type { Entry, Piece, TopicSettings } from "../../base/index.ts";
+import type { CompactionRound, Entry, Piece, TopicSettings } from "../../base/index.ts";
+import { decodeCompaction } from "../format/compaction-entry.ts";
+import type { CompactionBegin, CompactionSwitch } from "../format/compaction-entry.ts";
 import type { SideState } from "../format/control-entries.ts";
 import { decodeLogStart } from "../format/log-start.ts";
 import {
+  comparePartitions,
   decodeRemovals,
   decodeSettings,
   decodeTopicChange,
@@ -25,6 +29,8 @@ import {
 } from "../format/topic-entry.ts";
 import type { LostEnd, PartitionId, Removal, TopicChange } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
+import { decodeCopyState, encodeCopyState, newCopyState } from "./copy-state.ts";
+import type { CopyState } from "./copy-state.ts";
 import { Erasures, erasuresStart } from "./erasures.ts";
 import { summaryAtEnd, TransactionTable } from "./transaction-table.ts";
 import type { TransactionSummary } from "./transaction-table.ts";
@@ -33,6 +39,8 @@ import type { TransactionSummary } from "./transaction-table.ts";
 export class Partition implements PartitionId {
   readonly topic: Topic;
   readonly partition: number;
+  /** The current copy, which has the offsets below `ownLowestOffset`. Only the table sets it. */
+  copy: Copy | undefined = undefined;
 
   constructor(topic: Topic, partition: number) {
     this.topic = topic;
@@ -45,6 +53,11 @@ export class Partition implements PartitionId {
 
   /** The first offset that is not removed. */
   get lowestOffset(): number {
+    return (this.copy ?? this).ownLowestOffset;
+  }
+
+  /** The first offset that is neither removed nor compacted. */
+  get ownLowestOffset(): number {
     return this.#read(ROW.lowestOffset);
   }
 
@@ -69,14 +82,48 @@ export class Partition implements PartitionId {
     return this.#read(ROW.appendedBytes);
   }
 
-  /** The size of all batches that are removed. */
+  /** The size of all batches that are removed or compacted. */
   get removedBytes(): number {
     return this.#read(ROW.removedBytes);
+  }
+
+  /** The size of the batches from `ownLowestOffset` on, approximately. */
+  get ownBytes(): number {
+    return Math.max(0, this.appendedBytes - this.removedBytes);
+  }
+
+  /** The same with the copy. */
+  get sizeBytes(): number {
+    return this.ownBytes + (this.copy?.ownBytes ?? 0);
+  }
+
+  /** The round that made the current copy. */
+  get lastRound(): CompactionRound | undefined {
+    if (this.copy === undefined) return undefined;
+    const { switchedAt, records, removedRecords, removedBytes } = this.copy.state;
+    return { timeMs: switchedAt, keptRecords: records, removedRecords, removedBytes };
   }
 
   #read(field: number): number {
     const { rows, place } = this.topic;
     return getU64(rows.bytes, place.at + this.partition * ROW_BYTES + field);
+  }
+}
+
+/**
+ * The records of a partition that a round of compaction has kept, with their offsets. It is stored as
+ * the only partition of a topic without a name, so it is read, repaired and reclaimed like any other.
+ */
+export class Copy extends Partition {
+  /** The partition whose records it has. */
+  readonly origin: Partition;
+  /** Only the table changes it. */
+  state: CopyState;
+
+  constructor(topic: Topic, origin: Partition, state: CopyState) {
+    super(topic, 0);
+    this.origin = origin;
+    this.state = state;
   }
 }
 
@@ -136,11 +183,16 @@ export class Topic {
  *
  * Offsets, names and settings are kept as `encode` returns them, because each new segment stores
  * them, and 100,000 topics must not delay it.
+ *
+ * Copies have rows like topics, but only `partition` and `copies` return them, and no count includes them.
  */
 export class TopicTable implements SideState {
   /** By id, which is also the order of creation. */
   readonly #byId = new Map<number, Topic>();
   readonly #byName = new Map<string, Topic>();
+  /** By id, which is also the order of creation. */
+  readonly #copies = new Map<number, Copy>();
+  #unfinished: Copy | undefined;
   #rows = new Arena();
   #texts = new Arena();
   /** Another number after each change of a topic's settings. */
@@ -190,7 +242,17 @@ export class TopicTable implements SideState {
   }
 
   get partitionCount(): number {
-    return this.#rows.usedBytes / ROW_BYTES;
+    return this.#rows.usedBytes / ROW_BYTES - this.#copies.size;
+  }
+
+  /** The current copies and the unfinished one, oldest first. */
+  get copies(): Iterable<Copy> {
+    return this.#copies.values();
+  }
+
+  /** The copy of the running round. There is one round at a time. */
+  get unfinishedCopy(): Copy | undefined {
+    return this.#unfinished;
   }
 
   /** The size of `encode()` without the transactions, which have their own limits. */
@@ -209,8 +271,11 @@ export class TopicTable implements SideState {
     return this.#byId.get(id);
   }
 
+  /** A partition of a topic, or a copy. */
   partition({ topicId, partition }: PartitionId): Partition | undefined {
-    return this.#byId.get(topicId)?.partitions[partition];
+    const topic = this.#byId.get(topicId);
+    if (topic !== undefined) return topic.partitions[partition];
+    return partition === 0 ? this.#copies.get(topicId) : undefined;
   }
 
   /** Why the batches of an entry do not continue their partitions; undefined if they do. */
@@ -242,7 +307,12 @@ export class TopicTable implements SideState {
     } else if (type === ENTRY_TYPE.removal) {
       const { removals, erasures } = decodeRemovals(payload);
       for (const removal of removals) this.#removeBefore(removal);
-      for (const erasure of erasures) this.erasures.add({ ...erasure, index });
+      for (const erasure of erasures) {
+        this.erasures.add({ ...erasure, index });
+        this.#cancelRoundOf(erasure);
+      }
+    } else if (type === ENTRY_TYPE.compaction) {
+      this.#applyCompaction(entry);
     } else if (type === ENTRY_TYPE.logStart) {
       this.erasures.removeBefore(decodeLogStart(payload).index);
     }
@@ -255,25 +325,112 @@ export class TopicTable implements SideState {
       const { bytes } = this.#rows;
       const appendedBytes = getU64(bytes, row + ROW.appendedBytes) + formerPartBytes(part);
       const { from, to } = offsetsOf(part.batch);
-      const isHidden = isMarkerBatch(part.batch) || batchHasGaps(part.batch);
-      if (!isInternalTopic(this.#byId.get(part.topicId) as Topic) && !isHidden)
-        this.appliedRecords += to - from;
       putU64(bytes, row + ROW.nextOffset, to);
       putU64(bytes, row + ROW.appendedBytes, appendedBytes);
       putU32(bytes, row + ROW.lastAppendedAt, Math.ceil(entry.appendedAt / 1_000));
+      const topic = this.#byId.get(part.topicId);
+      if (topic === undefined) {
+        this.#countCopied(this.#copies.get(part.topicId) as Copy, batchRecordCount(part.batch));
+        continue;
+      }
+      const isHidden = isMarkerBatch(part.batch) || batchHasGaps(part.batch);
+      if (!isInternalTopic(topic) && !isHidden) this.appliedRecords += to - from;
       if (isHidden || !this.transactions.isEmpty) this.transactions.applyPart(part, entry);
     }
   }
 
-  #removeBefore(removal: Removal): void {
-    const row = this.#rowOf(removal);
+  /** Below the partition's own lowest offset, `removedBytes` counts the batches of its copy. */
+  #removeBefore({ topicId, partition: number, offset, removedBytes }: Removal): void {
+    const partition = this.#byId.get(topicId)?.partitions[number];
+    if (partition === undefined || offset <= partition.lowestOffset) return;
+    this.#cancelRoundOf(partition);
+    const { copy } = partition;
+    if (copy !== undefined && offset < partition.ownLowestOffset) {
+      // It may have been planned before the switch.
+      this.#raise(copy, offset, Math.min(removedBytes, copy.appendedBytes));
+      return;
+    }
+    if (copy !== undefined) this.#removeCopy(copy);
+    this.#raise(partition, offset, removedBytes);
+  }
+
+  /** Removes a partition's own batches below an offset. */
+  #raise(partition: Partition, offset: number, removedBytes: number): void {
+    if (offset <= partition.ownLowestOffset) return;
+    const row = this.#rowOf(partition) as number;
     const { bytes } = this.#rows;
-    if (row === undefined || removal.offset <= getU64(bytes, row + ROW.lowestOffset)) return;
-    putU64(bytes, row + ROW.lowestOffset, removal.offset);
+    putU64(bytes, row + ROW.lowestOffset, offset);
     // The removed records may have been in a damaged entry.
-    const next = Math.max(removal.offset, getU64(bytes, row + ROW.nextOffset));
-    putU64(bytes, row + ROW.nextOffset, next);
-    putU64(bytes, row + ROW.removedBytes, removal.removedBytes);
+    putU64(bytes, row + ROW.nextOffset, Math.max(offset, partition.nextOffset));
+    putU64(bytes, row + ROW.removedBytes, removedBytes);
+  }
+
+  #applyCompaction({ payload, index, appendedAt }: Entry): void {
+    const step = decodeCompaction(payload);
+    const copy = this.#unfinished;
+    if (step.kind === "begin") {
+      if (copy !== undefined) this.#removeCopy(copy);
+      this.#begin(step, index);
+    } else if (copy?.topicId === step.copyId) {
+      if (step.kind === "cancel") this.#removeCopy(copy);
+      else this.#switchTo(copy, step, appendedAt);
+    }
+  }
+
+  #begin({ topicId, partition, offset }: CompactionBegin, id: number): void {
+    const origin = this.#byId.get(topicId)?.partitions[partition];
+    if (origin === undefined) return;
+    const state = newCopyState(offset);
+    const text = this.#addText(id, "", encodeCopyState(origin, state));
+    const topic = this.#newTopic(id, "", NO_SETTINGS, { place: this.#addRows(id, 0, 1), text });
+    const copy = new Copy(topic, origin, state);
+    this.#addCopy(copy);
+    this.#raise(copy, offset, 0);
+  }
+
+  #countCopied(copy: Copy, records: number): void {
+    if (records === 0) return;
+    const { state, nextOffset: recordsEnd } = copy;
+    this.#setState(copy, { ...state, records: state.records + records, recordsEnd });
+  }
+
+  #switchTo(copy: Copy, step: CompactionSwitch, switchedAt: number): void {
+    const { offset, removedRecords, tombstones } = step;
+    const { origin } = copy;
+    const { sizeBytes, appendedBytes } = origin;
+    // The last batches of the copy may have been in a damaged entry.
+    putU64(this.#rows.bytes, copy.topic.place.at + ROW.nextOffset, offset);
+    if (origin.copy !== undefined) this.#removeCopy(origin.copy);
+    origin.copy = copy;
+    this.#unfinished = undefined;
+    this.#raise(origin, offset, offset === origin.nextOffset ? appendedBytes : step.removedBytes);
+    const removedBytes = Math.max(0, sizeBytes - origin.sizeBytes);
+    const round = { switchedAt, removedRecords, removedBytes, tombstones };
+    this.#setState(copy, { ...copy.state, ...round, isCurrent: true });
+  }
+
+  /** The copy would bring back records that are removed or erased now. */
+  #cancelRoundOf(id: PartitionId): void {
+    const copy = this.#unfinished;
+    if (copy !== undefined && comparePartitions(copy.origin, id) === 0) this.#removeCopy(copy);
+  }
+
+  #setState(copy: Copy, state: CopyState): void {
+    copy.state = state;
+    this.#texts.bytes.set(encodeCopyState(copy.origin, state), copy.topic.text.at + TOPIC_BYTES);
+  }
+
+  #addCopy(copy: Copy): void {
+    this.#copies.set(copy.topicId, copy);
+    if (copy.state.isCurrent) copy.origin.copy = copy;
+    else this.#unfinished = copy;
+  }
+
+  #removeCopy(copy: Copy): void {
+    this.#copies.delete(copy.topicId);
+    if (copy.state.isCurrent) copy.origin.copy = undefined;
+    else this.#unfinished = undefined;
+    this.#release(copy.topic);
   }
 
   /** Leaves out the offsets of damaged entries. See `skipLostTopics`. */
@@ -298,7 +455,7 @@ export class TopicTable implements SideState {
 
   /** The position of a partition's row. */
   #rowOf({ topicId, partition }: PartitionId): number | undefined {
-    const topic = this.#byId.get(topicId);
+    const topic = this.#byId.get(topicId) ?? this.#copies.get(topicId)?.topic;
     const exists = topic !== undefined && partition < topic.partitionCount;
     return exists ? topic.place.at + partition * ROW_BYTES : undefined;
   }
@@ -308,15 +465,9 @@ export class TopicTable implements SideState {
       const { name, settings, partitions } = change;
       const former = this.#byName.get(name);
       if (former !== undefined) this.#remove(former);
-      const text = this.#addText(index, name, settings);
+      const text = this.#addText(index, name, encodeSettings(settings));
       const place = this.#addRows(index, 0, partitions);
-      this.#add(
-        new Topic(
-          { id: index, name, settings },
-          { rows: this.#rows, place, text },
-          this.transactions,
-        ),
-      );
+      this.#add(this.#newTopic(index, name, settings, { place, text }));
       return;
     }
     const topic = this.#byId.get(change.topicId);
@@ -325,11 +476,22 @@ export class TopicTable implements SideState {
       this.#remove(topic);
       return;
     }
+    // The new settings may keep records that the round has left out.
+    if (this.#unfinished?.origin.topic === topic) this.#removeCopy(this.#unfinished);
     topic.settings = change.settings;
     this.settingsVersion += 1;
     this.#texts.remove(topic.text);
-    topic.text = this.#addText(topic.id, topic.name, topic.settings);
+    topic.text = this.#addText(topic.id, topic.name, encodeSettings(topic.settings));
     if (change.partitions > topic.partitionCount) this.#grow(topic, change.partitions);
+  }
+
+  #newTopic(
+    id: number,
+    name: string,
+    settings: TopicSettings,
+    { place, text }: Pick<Topic, "place" | "text">,
+  ): Topic {
+    return new Topic({ id, name, settings }, { rows: this.#rows, place, text }, this.transactions);
   }
 
   #add(topic: Topic): void {
@@ -347,11 +509,19 @@ export class TopicTable implements SideState {
   }
 
   #remove(topic: Topic): void {
-    const { place } = topic;
+    for (const partition of this.#copies.size === 0 ? NO_PARTITIONS : topic.partitions) {
+      this.#cancelRoundOf(partition);
+      if (partition.copy !== undefined) this.#removeCopy(partition.copy);
+    }
     this.#byId.delete(topic.id);
     this.#byName.delete(topic.name);
     this.transactions.deleteTopic(topic.id);
     if (this.#order?.added.delete(topic) === false) this.#order.hasRemoved = true;
+    this.#release(topic);
+  }
+
+  #release(topic: Topic): void {
+    const { place } = topic;
     this.#texts.remove(topic.text);
     this.#rows.remove(place);
     // Readers may still have it, and its place will be used by others.
@@ -370,8 +540,7 @@ export class TopicTable implements SideState {
     return place;
   }
 
-  #addText(topicId: number, name: string, settings: TopicSettings): Piece {
-    const encodedSettings = encodeSettings(settings);
+  #addText(topicId: number, name: string, encodedSettings: Uint8Array): Piece {
     const text = this.#texts.add(TOPIC_BYTES + name.length + encodedSettings.length);
     const { bytes } = this.#texts;
     putU64(bytes, text.at, topicId);
@@ -388,8 +557,9 @@ export class TopicTable implements SideState {
    * Head: version u32 (1) · topics u32 · partitions u32 · flags u32. Then one row for each partition,
    * sorted by topic id and partition: topic id u64 · partition u32 · last append u32 (s) · lowest offset u64 ·
    * next offset u64 · appended bytes u64 · removed bytes u64. Then each topic: id u64 · bytes of
-   * the name u32 · bytes of the settings u32 · name · settings. Then the transactions and the erased
-   * records, if there are any. Equal tables have equal bytes; the empty table has none.
+   * the name u32 · bytes of the settings u32 · name · settings. A copy is a topic without a name, with
+   * its state in place of settings. Then the transactions and the erased records, if there are any.
+   * Equal tables have equal bytes; the empty table has none.
    */
   encode(): Uint8Array {
     const transactions = this.transactions.encode();
@@ -397,8 +567,8 @@ export class TopicTable implements SideState {
     const bytes = new Uint8Array(ownBytes + transactions.length);
     if (bytes.length === 0) return bytes;
     putU32(bytes, 0, VERSION);
-    putU32(bytes, 4, this.size);
-    putU32(bytes, 8, this.partitionCount);
+    putU32(bytes, 4, this.size + this.#copies.size);
+    putU32(bytes, 8, this.partitionCount + this.#copies.size);
     const flags =
       (this.#isIncomplete ? FLAGS.incomplete : 0) +
       (this.erasures.count > 0 ? FLAGS.erasures : 0) +
@@ -410,8 +580,16 @@ export class TopicTable implements SideState {
     return bytes;
   }
 
+  /** Those of topics and copies, in the order of their ids. */
   *#pieces(kind: "place" | "text"): Generator<Piece> {
-    for (const topic of this.all) yield topic[kind];
+    const copies = [...this.copies].reverse();
+    for (const topic of this.all) {
+      while ((copies.at(-1)?.topicId ?? Infinity) < topic.id) {
+        yield (copies.pop() as Copy).topic[kind];
+      }
+      yield topic[kind];
+    }
+    for (const { topic } of copies.reverse()) yield topic[kind];
   }
 
   /** Throws `UNSUPPORTED_FORMAT` if the bytes are malformed. */
@@ -419,6 +597,8 @@ export class TopicTable implements SideState {
     this.settingsVersion += 1;
     this.#byId.clear();
     this.#byName.clear();
+    this.#copies.clear();
+    this.#unfinished = undefined;
     this.#order = undefined;
     this.#rows = new Arena();
     this.#texts = new Arena();
@@ -446,7 +626,8 @@ export class TopicTable implements SideState {
     let at = 0;
     for (let read = 0; read < topics; read++) {
       const topic = this.#restoreTopic(texts, row, at);
-      this.#add(topic);
+      if (topic.name === "") this.#restoreCopy(topic, texts);
+      else this.#add(topic);
       row += topic.place.length;
       at += topic.text.length;
     }
@@ -464,11 +645,19 @@ export class TopicTable implements SideState {
     if (end > texts.length) throw malformed("is truncated");
     // Names consist of ASCII characters, and a decoder for UTF-8 takes ten times as long.
     const name = texts.toString("latin1", nameAt, settingsAt);
-    const settings =
-      settingsAt === end ? NO_SETTINGS : decodeSettings(texts.subarray(settingsAt, end));
+    const hasSettings = settingsAt < end && name !== "";
+    const settings = hasSettings ? decodeSettings(texts.subarray(settingsAt, end)) : NO_SETTINGS;
     const place = { at: row, length: this.#rowsOfTopic(id, row) };
-    const text = { at, length: end - at };
-    return new Topic({ id, name, settings }, { rows: this.#rows, place, text }, this.transactions);
+    return this.#newTopic(id, name, settings, { place, text: { at, length: end - at } });
+  }
+
+  /** Its origin has a lower id, so it is restored already. */
+  #restoreCopy(topic: Topic, texts: Buffer): void {
+    const { at, length } = topic.text;
+    const { origin: id, state } = decodeCopyState(texts.subarray(at + TOPIC_BYTES, at + length));
+    const origin = this.#byId.get(id.topicId)?.partitions[id.partition];
+    if (origin === undefined || topic.partitionCount !== 1) throw malformed("has an invalid copy");
+    this.#addCopy(new Copy(topic, origin, state));
   }
 
   /** The size of all rows of a topic from `from` on. */

@@ -1,0 +1,120 @@
+/**
+ * The batches of a compacted copy. Their records keep offset, time, key, value and headers, so offsets
+ * have gaps. They have no producer stamp, and have the attribute `erased`, so that clients do not
+ * compare their checksums with those of an earlier read.
+ */
+import { assert } from "../assert.ts";
+import { batchRecordsMax } from "../limits.ts";
+import type { RecordCursor } from "./batch-read.ts";
+import { setInt64 } from "./batch-write.ts";
+import { BATCH_CRC_START, BATCH_OVERHEAD_BYTES, BATCH_PREFIX_BYTES } from "./batch.ts";
+import { crc32c } from "./crc32c.ts";
+import { gapBatch } from "./gap-batch.ts";
+import { putVarint, varintSize } from "./varint.ts";
+
+/** Recovery takes a batch with more offsets for damaged. */
+const OFFSETS_MAX = 2 ** 24;
+const CAPACITY_BYTES_MIN = 1024;
+
+/** Gap batches for the offsets from `from` to before `to`; none if there are no such offsets. */
+export function gapBatches(from: number, to: number, leaderEpoch: number): Uint8Array[] {
+  const batches: Uint8Array[] = [];
+  for (let start = from; start < to; start += OFFSETS_MAX) {
+    batches.push(gapBatch(start, Math.min(to, start + OFFSETS_MAX), leaderEpoch));
+  }
+  return batches;
+}
+
+/** Packs records of other batches into batches of a copy. The buffer is reused. */
+export class CopyBatchBuilder {
+  readonly #bytesMax: number;
+  #bytes = new Uint8Array(CAPACITY_BYTES_MIN);
+  #at = BATCH_OVERHEAD_BYTES;
+  #count = 0;
+  #nextOffset: number;
+  #baseOffset = 0;
+  #lastOffset = 0;
+  #baseTimestamp = 0;
+  #maxTimestamp = 0;
+
+  /** `from` is the first offset of the copy. Only a batch with one record exceeds `bytesMax`. */
+  constructor(from: number, bytesMax: number) {
+    this.#nextOffset = from;
+    this.#bytesMax = bytesMax;
+  }
+
+  /** The records since the last `finish`. */
+  get count(): number {
+    return this.#count;
+  }
+
+  /** The end of the batches that `finish` has returned. */
+  get nextOffset(): number {
+    return this.#nextOffset;
+  }
+
+  /** Copies the cursor's current record. Returns false if the batch must be finished first. */
+  add(cursor: RecordCursor): boolean {
+    const { offset, timestampMs, contentStart, contentEnd } = cursor;
+    if (this.#count === 0) this.#begin(offset, timestampMs);
+    assert(offset > this.#lastOffset, "the offsets of a copy rise");
+    const offsetDelta = offset - this.#baseOffset;
+    const timestampDelta = timestampMs - this.#baseTimestamp;
+    const isNear = offsetDelta < OFFSETS_MAX && Number.isSafeInteger(timestampDelta);
+    if (!isNear || this.#count === batchRecordsMax) return false;
+    const deltaBytes = varintSize(timestampDelta) + varintSize(offsetDelta);
+    const bodyBytes = 1 + deltaBytes + (contentEnd - contentStart);
+    const end = this.#at + varintSize(bodyBytes) + bodyBytes;
+    if (this.#count > 0 && end > this.#bytesMax) return false;
+    if (end > this.#bytes.length) this.#grow(end);
+
+    const bytes = this.#bytes;
+    let at = putVarint(bytes, this.#at, bodyBytes);
+    bytes[at++] = 0;
+    at = putVarint(bytes, at, timestampDelta);
+    at = putVarint(bytes, at, offsetDelta);
+    bytes.set(cursor.bytes.subarray(contentStart, contentEnd), at);
+    this.#at = end;
+    this.#count += 1;
+    this.#lastOffset = offset;
+    if (timestampMs > this.#maxTimestamp) this.#maxTimestamp = timestampMs;
+    return true;
+  }
+
+  /**
+   * Batches without compression from `nextOffset` to the offset after the last record. The last one
+   * has the records, and any others are gap batches. There must be a record.
+   */
+  finish(leaderEpoch: number): Uint8Array[] {
+    assert(this.#count > 0, "a batch has at least one record");
+    const to = this.#lastOffset + 1;
+    const batch = this.#bytes.slice(0, this.#at);
+    batch.set(gapBatch(this.#baseOffset, to, leaderEpoch));
+    const view = new DataView(batch.buffer);
+    view.setInt32(8, batch.length - BATCH_PREFIX_BYTES);
+    setInt64(view, 27, this.#baseTimestamp);
+    setInt64(view, 35, this.#maxTimestamp);
+    view.setInt32(57, this.#count);
+    view.setUint32(17, crc32c(batch, BATCH_CRC_START));
+    const gaps = gapBatches(this.#nextOffset, this.#baseOffset, leaderEpoch);
+    this.#nextOffset = to;
+    this.#at = BATCH_OVERHEAD_BYTES;
+    this.#count = 0;
+    return [...gaps, batch];
+  }
+
+  /** A batch also covers the offsets before its first record, unless they are too many. */
+  #begin(offset: number, timestampMs: number): void {
+    const isNear = offset - this.#nextOffset < OFFSETS_MAX / 2;
+    this.#baseOffset = isNear ? this.#nextOffset : offset;
+    this.#lastOffset = this.#nextOffset - 1;
+    this.#baseTimestamp = this.#maxTimestamp = timestampMs;
+  }
+
+  #grow(bytesMin: number): void {
+    const doubled = Math.min(2 * this.#bytes.length, this.#bytesMax);
+    const grown = new Uint8Array(Math.max(doubled, bytesMin));
+    grown.set(this.#bytes.subarray(0, this.#at));
+    this.#bytes = grown;
+  }
+}
