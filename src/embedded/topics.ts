@@ -1,6 +1,7 @@
 import {
   assert,
   checkTopicName,
+  COMPACTION_LEVEL,
   DEFAULT_TOPIC_ID,
   ENTRY_TYPE,
   hasAppendTimes,
@@ -27,6 +28,7 @@ import {
   tryErasure,
 } from "../log/index.ts";
 import type { Log, Partition, Removal, TopicChange } from "../log/index.ts";
+import * as limits from "./limits.ts";
 import { EmbeddedRecords } from "./records.ts";
 import type { DurableRecords } from "./records.ts";
 import type { EmbeddedRetention } from "./retention.ts";
@@ -136,6 +138,7 @@ export class EmbeddedTopics {
    */
   async truncateBack(fromIndex: number): Promise<void> {
     const { log } = this.#writer;
+    await refuseCuttingRounds(log, fromIndex);
     await log.saveDeletions();
     await log.truncateBack(fromIndex);
     try {
@@ -197,7 +200,8 @@ export class EmbeddedTopics {
     };
     for (const { partitions } of this.#table.all) {
       for (const partition of partitions) {
-        const { lowestOffset = 0, removedBytes = 0 } = former.partition(partition) ?? {};
+        const before = former.partition(partition);
+        const { lowestOffset = 0, removedBytes = 0 } = before?.copy ?? before ?? {};
         const offset = Math.min(lowestOffset, partition.nextOffset);
         if (offset <= partition.lowestOffset) continue;
         const { topicId, partition: number, appendedBytes } = partition;
@@ -220,6 +224,20 @@ export class EmbeddedTopics {
       const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
       this.#writer.put(ENTRY_TYPE.removal, payload);
     }
+  }
+}
+
+/** A round cannot be repeated like a deletion, and the records that it has replaced may be gone. */
+async function refuseCuttingRounds(log: Log, fromIndex: number): Promise<void> {
+  if (log.control.featureLevel < COMPACTION_LEVEL) return;
+  // Only servers write such entries, so appends that are not durable yet have none.
+  for (let index = fromIndex; index <= log.syncedIndex;) {
+    const entries = await log.readEntries(index, { maxBytes: limits.readChunkBytes });
+    if (entries.some(({ type }) => type === ENTRY_TYPE.compaction)) {
+      const message = "a server has compacted a topic after these records; they cannot be truncated";
+      throw new ProglogError("CONFIGURATION", message);
+    }
+    index = (entries.at(-1)?.index ?? log.syncedIndex) + 1;
   }
 }
 

@@ -1,7 +1,14 @@
-import { isEmptiedBatch, isMarkerBatch, markerResult, readBatchHeader } from "../../base/index.ts";
+import {
+  isCompactedAway,
+  isEmptiedBatch,
+  isMarkerBatch,
+  markerResult,
+  readBatchHeader,
+} from "../../base/index.ts";
 import type { ProducerIdentity, ProglogError } from "../../base/index.ts";
 import { isUnreadable, openBatch } from "../../compression/index.ts";
 import {
+  decodeCompaction,
   decodeRemovals,
   decodeTopicChange,
   decodeTransaction,
@@ -11,7 +18,7 @@ import {
   topicsIn,
   TopicTable,
 } from "../../log/index.ts";
-import type { Entry, Log, PartitionId, TopicChange } from "../../log/index.ts";
+import type { Entry, Log, PartitionId, TopicChange, TopicPart } from "../../log/index.ts";
 import { EXIT } from "../exit-codes.ts";
 import { inSnakeCase, jsonOf } from "../output/output.ts";
 import type { Output } from "../output/output.ts";
@@ -134,6 +141,7 @@ class EntryLines {
     if (type === ENTRY_TYPE.topic) return this.#change(decodeTopicChange(payload));
     if (type === ENTRY_TYPE.topicRecords) return { parts: this.#parts(entry) };
     if (type === ENTRY_TYPE.transaction) return this.#transaction(entry);
+    if (type === ENTRY_TYPE.compaction) return this.#compaction(entry);
     if (type !== ENTRY_TYPE.removal) return {};
     const { removals, erasures } = decodeRemovals(payload);
     return {
@@ -157,8 +165,21 @@ class EntryLines {
       const { baseOffset, recordCount } = readBatchHeader(part.batch);
       const { length: bytes } = part.batch;
       const facts = { baseOffset, recordCount, bytes };
-      return { ...this.#nameOf(part), ...facts, ...this.#batch(part.batch) };
+      return { ...this.#placeOf(part), ...facts, ...this.#batch(part.batch) };
     });
+  }
+
+  /** A batch of a copy is shown with the partition whose records it has. */
+  #placeOf(part: TopicPart): object {
+    const origin = part.origin ?? this.#topics.copyWithId(part.topicId)?.origin;
+    if (origin === undefined) return this.#nameOf(part);
+    const sourceAppendedAt = part.origin?.appendedAt;
+    return { ...this.#nameOf(origin), copyId: part.topicId, sourceAppendedAt };
+  }
+
+  #compaction({ payload, index }: Entry): object {
+    const { kind, ...facts } = decodeCompaction(payload);
+    return { change: kind, ...this.#nameOf(facts), copyId: index, ...facts };
   }
 
   #transaction(entry: Entry): object {
@@ -210,6 +231,7 @@ class EntryLines {
   }
 
   #batch(batch: Uint8Array): object {
+    if (isCompactedAway(batch)) return { removed: true, compacted: true };
     if (isEmptiedBatch(batch)) return { removed: true };
     const { producerId, producerEpoch, baseSequence, attributes } = readBatchHeader(batch);
     const stamp = producerId < 0 ? {} : { producerId, producerEpoch, baseSequence };

@@ -1,7 +1,7 @@
-import { isCompressed, ProglogError } from "../../base/index.ts";
+import { isCompactedAway, isCompressed, isEmptiedBatch, ProglogError } from "../../base/index.ts";
 import { inflateBatch, isUnreadable } from "../../compression/index.ts";
 import { offsetsOf, partsIn } from "../../log/index.ts";
-import type { DamagedRange, Entry, Log, Partition } from "../../log/index.ts";
+import type { DamagedRange, Entry, Log, Partition, PartitionId, TopicTable } from "../../log/index.ts";
 import { READ_BYTES } from "./data-directory.ts";
 
 /** All readable entries in groups. Passes the error of each damaged range to `onDamage`, and continues after it. */
@@ -41,32 +41,43 @@ export interface TopicGap {
   readonly toOffset: number;
 }
 
-/** Reads the whole log, and returns the gaps in the offsets of its present topics. */
+/** The partition whose readers get the batches stored under an id; undefined for an unfinished copy. */
+function readersOf(topics: TopicTable, id: PartitionId): Partition | undefined {
+  const copy = topics.copyWithId(id.topicId);
+  if (copy === undefined) return topics.partition(id);
+  return copy.state.isCurrent ? copy.origin : undefined;
+}
+
+/** Reads the whole log, and returns the gaps in the offsets of its present topics and their copies. */
 export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<TopicGap[]> {
   if (log.topics.size === 0) return [];
   const gaps: TopicGap[] = [];
   /** The next expected offsets. Removed records are not expected. */
   const expected = new Map<Partition, number>();
-  const found = (partition: Partition, from: number, to: number): void => {
-    const fromOffset = expected.get(partition) ?? partition.lowestOffset;
-    if (from > fromOffset) {
-      const { topic, partition: number } = partition;
-      gaps.push({ topic: topic.name, partition: number, fromOffset, toOffset: from });
+  const found = (stored: Partition, from: number, to: number): void => {
+    const fromOffset = expected.get(stored) ?? stored.ownLowestOffset;
+    const read = from > fromOffset ? readersOf(log.topics, stored) : undefined;
+    if (read !== undefined) {
+      gaps.push({ topic: read.topic.name, partition: read.partition, fromOffset, toOffset: from });
     }
-    expected.set(partition, Math.max(fromOffset, to));
+    expected.set(stored, Math.max(fromOffset, to));
   };
   for await (const entries of readableEntries(log, signal, () => undefined)) {
     for (const entry of entries) {
       for (const part of partsIn(entry)) {
         const partition = log.topics.partition(part);
         const { from, to } = offsetsOf(part.batch);
-        if (partition !== undefined) found(partition, from, to);
+        // A follower can lack the switch that has replaced them. Readers need them until then.
+        const isCopy = log.topics.copyWithId(part.topicId) !== undefined;
+        const isReplaced = isCopy ? isEmptiedBatch(part.batch) : isCompactedAway(part.batch);
+        if (partition !== undefined && !isReplaced) found(partition, from, to);
       }
     }
   }
   for (const { partitions } of log.topics.all) {
     for (const each of partitions) found(each, each.nextOffset, each.nextOffset);
   }
+  for (const copy of log.topics.copies) found(copy, copy.nextOffset, copy.nextOffset);
   return gaps;
 }
 
@@ -82,16 +93,16 @@ export async function findUnreadable(log: Log, signal: AbortSignal): Promise<Unr
   for await (const entries of readableEntries(log, signal, () => undefined)) {
     const parts = entries.flatMap(partsIn);
     for (const part of parts.filter(({ batch }) => isCompressed(batch))) {
-      const partition = log.topics.partition(part);
+      const read = readersOf(log.topics, part);
       const { from, to } = offsetsOf(part.batch);
-      if (partition === undefined || to <= partition.lowestOffset) continue;
-      const [erased] = log.topics.erasures.within(part, { from, to });
+      if (read === undefined || to <= (log.topics.partition(part)?.ownLowestOffset ?? 0)) continue;
+      const [erased] = log.topics.erasures.within(read, { from, to });
       if (erased?.from === from && erased.to === to) continue;
       await inflateBatch(part.batch).catch((error: unknown) => {
         if (!isUnreadable(error)) throw error;
-        const topic = partition.topic.name;
+        const topic = read.topic.name;
         const reason = error.message;
-        found.push({ topic, partition: part.partition, fromOffset: from, toOffset: to, reason });
+        found.push({ topic, partition: read.partition, fromOffset: from, toOffset: to, reason });
       });
     }
   }

@@ -82,7 +82,11 @@ function contentOf(log: Log): Content {
   const { firstIndex, lastIndex, lastTerm, topics } = log;
   let records = log.syncedOffset - log.lowestOffset;
   for (const { partitions } of topics.all) {
-    for (const { lowestOffset, nextOffset } of partitions) records += nextOffset - lowestOffset;
+    for (const each of partitions) {
+      const { lowestOffset, ownLowestOffset, nextOffset } = each;
+      const copied = log.committedTopics.records.count(each, lowestOffset, ownLowestOffset);
+      records += copied + nextOffset - ownLowestOffset;
+    }
   }
   return {
     entries: lastIndex + 1 - firstIndex,

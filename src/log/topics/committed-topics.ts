@@ -22,7 +22,7 @@ import type { PartitionId } from "../format/topic-entry.ts";
 import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
 import { RecordCounts } from "./record-counts.ts";
-import { Copy, TopicTable } from "./topic-table.ts";
+import { TopicTable } from "./topic-table.ts";
 import type { Partition } from "./topic-table.ts";
 
 const ABOUT_TOPICS: ReadonlySet<number> = new Set([
@@ -201,7 +201,7 @@ export class CommittedTopics {
     this.records.after(parts);
     for (const part of parts) {
       const isRemoved = isEmptiedBatch(part.batch) && !isCompactedAway(part.batch);
-      if (isRemoved && !(this.table.partition(part) instanceof Copy))
+      if (isRemoved && this.table.copyWithId(part.topicId) === undefined)
         this.#emptied.set(keyOf(part), offsetsOf(part.batch).to);
     }
   }

@@ -184,7 +184,7 @@ export class Topic {
  * Offsets, names and settings are kept as `encode` returns them, because each new segment stores
  * them, and 100,000 topics must not delay it.
  *
- * Copies have rows like topics, but only `partition` and `copies` return them, and no count includes them.
+ * Copies have rows like topics, but no list or count of topics includes them, and no name finds them.
  */
 export class TopicTable implements SideState {
   /** By id, which is also the order of creation. */
@@ -269,6 +269,10 @@ export class TopicTable implements SideState {
 
   withId(id: number): Topic | undefined {
     return this.#byId.get(id);
+  }
+
+  copyWithId(id: number): Copy | undefined {
+    return this.#copies.get(id);
   }
 
   /** A partition of a topic, or a copy. */
