@@ -56,6 +56,7 @@ export {
   checkRecord,
   encodeBatch,
   portableBatch,
+  setInt64,
   recordBytes,
   recordSize,
   replaceRecords,

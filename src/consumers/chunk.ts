@@ -5,7 +5,6 @@ import {
   batchEndOffset,
   concatBytes,
   isEmptiedBatch,
-  isGapBatch,
   readBatchHeader,
   RecordCursor,
 } from "../base/index.ts";
@@ -81,6 +80,7 @@ export class Chunk implements KeyRange {
 
   /** The offsets from its end up to `to` are a gap. */
   addGap(to: number): void {
+    if (to <= this.to) return;
     this.#gapSums.push((this.#gapSums.at(-1) ?? 0) + to - this.to);
     this.#gapEnds.push(to);
   }
@@ -116,6 +116,7 @@ export class Chunk implements KeyRange {
       if (!hasMore) break;
       const end = bytes.length - cursor.unreadBytes;
       const { offset, keyStart } = cursor;
+      this.addGap(offset);
       const hasContent = keyStart >= 0 || cursor.valueStart >= 0 || cursor.headerCount > 0;
       if (hasContent || !log.isErased(offset)) {
         this.offsets.push(offset);
@@ -176,8 +177,7 @@ export function* chunksOf(
   let chunk = new Chunk(from);
   let keptBytes = 0;
   for (const { batch, records } of batches) {
-    if (isGapBatch(batch)) chunk.addGap(batchEndOffset(batch));
-    else if (!isEmptiedBatch(batch)) {
+    if (!isEmptiedBatch(batch)) {
       const cursor = cursorIn(batch, records);
       const { leaderEpoch } = readBatchHeader(batch);
       cursor.skipTo(from);
@@ -187,6 +187,7 @@ export function* chunksOf(
         if (keptBytes >= limits.largeBatchKeptBytes && chunk.to > offset) return;
         chunk = new Chunk(chunk.to);
       }
+      chunk.addGap(batchEndOffset(batch));
     }
     chunk.to = batchEndOffset(batch);
   }

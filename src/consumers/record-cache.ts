@@ -17,7 +17,8 @@ interface Shelf {
 
 /**
  * The records that groups are working on. Groups of the same topic share them. The chunks that were
- * used longest ago leave first; all leave after an erasure, or when the meter needs the memory.
+ * used longest ago leave first; all leave after an erasure or a round of compaction, or when the
+ * meter needs the memory.
  */
 export class RecordCache {
   readonly #deps: Dependencies;

@@ -12,7 +12,7 @@ export interface KeyRange {
   readonly offsets: readonly number[];
   /** For each of `offsets`, the result of `hashBytes` for its key, or `NO_KEY`. */
   readonly keys: readonly number[];
-  /** How many offsets below this one never had a record for the group, such as aborted ones. */
+  /** How many offsets below this one have no record for the group: aborted or compacted ones. */
   gapsBelow(offset: number): number;
 }
 

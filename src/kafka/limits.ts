@@ -16,6 +16,8 @@ export const kafkaRequestSilentMs = 30_000;
 export const kafkaFetchBytesMax: number = 8 * MiB;
 /** A read from the disk that finds aborted batches counts at least this much towards that limit. */
 export const kafkaAbortedReadBytesMin: number = 256 * KiB;
+/** Further reads of a partition that pass gaps in search of a record. */
+export const kafkaGapReadsMax = 16;
 /** The shares of the meter's limit for the pools of `request-memory.ts`. The rest is for the other ports. */
 export const kafkaRequestsShare: number = 3 / 16;
 export const kafkaWorkShare: number = 4 / 16;

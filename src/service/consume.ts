@@ -88,7 +88,7 @@ export async function readRecord<T>(
   }
   // With the detail `offset`, clients would get the sentence for an offset outside of the log.
   const details = { lowest: String(log.lowestOffset), next: String(end) };
-  const message = `there is no record at or after offset ${offset}: the offsets up to the end are a gap, such as the marker of a transaction`;
+  const message = `there is no record at or after offset ${offset}: the offsets up to the end are a gap, such as the marker of a transaction or compacted records`;
   throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });
 }
 
@@ -122,9 +122,11 @@ async function readStable<T>(
     });
     // This may wait long, so it does not hold a place of `recordReads`.
     const range = { offset: next, endOffset };
-    const record = isLarge ? await readLargeRecord(source, range, encode, signal()) : found;
+    const { chunk: record, nextOffset } = isLarge
+      ? await readLargeRecord(source, range, encode, signal())
+      : { chunk: found, nextOffset: endOffset };
     if (record !== undefined) return record;
-    next = endOffset;
+    next = nextOffset;
   }
   throw offsetOutOfRange(offset, log);
 }

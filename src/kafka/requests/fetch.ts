@@ -1,4 +1,4 @@
-import { batchEndOffset, ProglogError } from "../../base/index.ts";
+import { batchBaseOffset, batchEndOffset, isGapBatch, ProglogError } from "../../base/index.ts";
 import type { Isolation } from "../../base/index.ts";
 import type { CallAccess, PartitionReader } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
@@ -12,7 +12,7 @@ import { keptBytesOf } from "../request-memory.ts";
 import type { RequestRoom } from "../request-memory.ts";
 import { ownTurn } from "../long-steps.ts";
 import { answerPartitions } from "./elements.ts";
-import { isolationOf, withoutGaps } from "./isolation.ts";
+import { isolationOf, pastGaps, withoutGaps } from "./isolation.ts";
 
 type Request = RequestOf<typeof FETCH>;
 type Response = ResponseOf<typeof FETCH>;
@@ -318,13 +318,19 @@ class Read {
     try {
       const cached = log.readCached(this.#next, wanted, isolation);
       this.#isFromDisk = cached === undefined;
-      const read =
-        cached ??
-        (await this.#ahead.take(log, this.#next, isolation)) ??
-        (await room.reading(wanted, () => log.read(this.#next, wanted, signal, isolation)));
+      const readAt = (offset: number): Promise<readonly Uint8Array[]> =>
+        room.reading(wanted, () => log.read(offset, wanted, signal, isolation));
+      let read =
+        cached ?? (await this.#ahead.take(log, this.#next, isolation)) ?? (await readAt(this.#next));
+      if (isolation === "uncommitted" && read.some(isGapBatch))
+        read = await pastGaps(read, log.highWatermark, readAt);
+      if (this.#repeats(read)) {
+        this.close();
+        return [];
+      }
       const batches = withoutGaps(read);
-      // A gap batch does not tell the size of its batch, and a read returns at least one.
-      if (batches !== read && this.#isFromDisk) {
+      // A gap batch does not tell the size of its aborted batch, and a read returns at least one.
+      if (batches !== read && this.#isFromDisk && isolation === "committed") {
         const readBytes = Math.max(wanted, limits.kafkaAbortedReadBytesMin);
         this.skippedBytes = Math.max(
           0,
@@ -339,6 +345,11 @@ class Read {
       if (isShown) this.errorCode = dataErrorOf(ProglogError.from(error));
       return [];
     }
+  }
+
+  /** Whether compaction has packed records that the answer has into the first of these batches. */
+  #repeats([first]: readonly Uint8Array[]): boolean {
+    return this.#bytes > 0 && first !== undefined && batchBaseOffset(first) < this.#next;
   }
 
   /** Adds the first batches, up to `bytesMax`. Returns their size, and the next one. */
@@ -359,7 +370,7 @@ class Read {
     return { bytes, leftOut: batches[count] };
   }
 
-  /** The next batch exceeds the limit of the partition. */
+  /** The next batch exceeds the limit of the partition, or cannot follow the others. */
   close(): void {
     this.#isOver = true;
     this.#isAtLimit = true;

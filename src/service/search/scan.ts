@@ -133,17 +133,18 @@ export class Scan {
       const bestRank = this.#rankOf(this.#query.newestFirst ? maxTimestamp : baseTimestamp);
       lane.rank = Math.max(lane.rank, bestRank);
       if (!this.#ranking.wants(lane.rank)) return;
-      if (isCompressed(batch)) await this.#visitCompressed(lane, batch);
-      else await this.#visit(lane, batch, undefined);
+      if (!isCompressed(batch)) await this.#visit(lane, batch, undefined);
+      else if (!(await this.#visitCompressed(lane, batch))) return;
       if (!lane.isOpen || this.#reachedLimit() !== undefined) return;
     }
     lane.advance(boundary);
     this.#hasAdvanced ||= lane.to - lane.from < size;
   }
 
-  async #visitCompressed(lane: Lane, batch: Uint8Array): Promise<void> {
+  /** Resolves with false if compaction has replaced the batch, so that the lane must read again. */
+  async #visitCompressed(lane: Lane, batch: Uint8Array): Promise<boolean> {
     const small = await inflateSmallBatch(batch);
-    if (small !== undefined) return this.#visit(lane, batch, small.records);
+    if (small !== undefined) return this.#visit(lane, batch, small.records).then(() => true);
     const { large, signal, holding } = this.#host;
     const offset = Math.max(lane.from, readBatchHeader(batch).baseOffset);
     const range = { offset, endOffset: batchEndOffset(batch) };

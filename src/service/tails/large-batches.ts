@@ -1,4 +1,4 @@
-import { assert, batchEndOffset, ProglogError, Semaphore } from "../../base/index.ts";
+import { assert, batchBaseOffset, batchEndOffset, isCompressed, ProglogError, Semaphore } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import { inflateBatch } from "../../compression/index.ts";
 import type { PartitionReader } from "../topics.ts";
@@ -30,6 +30,8 @@ export class LargeBatch {
   readonly readers: Set<LargeReader> = new Set<LargeReader>();
   content: Content | undefined;
   failure: { readonly error: unknown } | undefined;
+  /** The log has another batch in its place. */
+  #isGone = false;
   chargedBytes = 0;
   turnEndsAtMs = 0;
   usedAtMs = 0;
@@ -43,6 +45,26 @@ export class LargeBatch {
 
   get key(): string {
     return `${this.endOffset} ${this.erasures}`;
+  }
+
+  /** Whether compaction has moved `offset` into another batch, so that its reader must look again. */
+  lacks(offset: number): boolean {
+    const { content } = this;
+    return this.#isGone || (content !== undefined && offset < batchBaseOffset(content.batch));
+  }
+
+  /** Undefined if the batch is gone. */
+  async read(): Promise<Content | undefined> {
+    const { log, offset, endOffset } = this;
+    // The first records of the batch may have been deleted meanwhile.
+    const from = Math.min(Math.max(offset, log.lowestOffset), endOffset - 1);
+    const [stored] = await log.read(from, 1);
+    assert(stored !== undefined, "a read below the stable offset returns a batch");
+    this.#isGone = batchEndOffset(stored) !== endOffset || !isCompressed(stored);
+    if (this.#isGone) return undefined;
+    // A copy, because a view would keep the whole buffer of the read.
+    const batch = new Uint8Array(stored);
+    return { batch, records: (await inflateBatch(batch)).records };
   }
 }
 
@@ -187,15 +209,10 @@ export class LargeBatches {
     this.#charge(large, this.#shareBytes);
     const beganAtMs = this.#clock.monotonic();
     try {
-      const content = await read(large);
+      const content = await large.read();
       if (account.isClosed) throw noMemory();
-      large.content = content;
-      this.use(large);
-      const turnMs = limits.largeBatchTurnPerLoad * (large.usedAtMs - beganAtMs);
-      large.turnEndsAtMs = large.usedAtMs + Math.max(turnMs, limits.largeBatchTurnMs);
-      this.#held.add(large);
-      const bytes = content.batch.length + content.records.length;
-      this.#charge(large, Math.min(bytes, this.#shareBytes));
+      if (content === undefined) this.#forget(large);
+      else this.#hold(large, content, beganAtMs);
     } catch (error) {
       large.failure = { error: storedBatchError(error) };
       this.#forget(large);
@@ -204,6 +221,16 @@ export class LargeBatches {
     for (const reader of large.readers) reader.wake();
     this.#loadNext();
     this.#schedule();
+  }
+
+  #hold(large: LargeBatch, content: Content, beganAtMs: number): void {
+    large.content = content;
+    this.use(large);
+    const turnMs = limits.largeBatchTurnPerLoad * (large.usedAtMs - beganAtMs);
+    large.turnEndsAtMs = large.usedAtMs + Math.max(turnMs, limits.largeBatchTurnMs);
+    this.#held.add(large);
+    const bytes = content.batch.length + content.records.length;
+    this.#charge(large, Math.min(bytes, this.#shareBytes));
   }
 
   #charge(large: LargeBatch, bytes: number): void {
@@ -249,19 +276,6 @@ export class LargeBatches {
     });
     this.#next = { inMs, cancel };
   }
-}
-
-async function read({ log, offset, endOffset }: LargeBatch): Promise<Content> {
-  // The first records of the batch may have been deleted meanwhile.
-  const from = Math.min(Math.max(offset, log.lowestOffset), endOffset - 1);
-  const [stored] = await log.read(from, 1);
-  assert(
-    stored !== undefined && batchEndOffset(stored) === endOffset,
-    "batches keep their offsets",
-  );
-  // A copy, because a view would keep the whole buffer of the read.
-  const batch = new Uint8Array(stored);
-  return { batch, records: (await inflateBatch(batch)).records };
 }
 
 function noMemory(): ProglogError {

@@ -39,6 +39,8 @@ interface Unfinished<T> {
 /** The position of one reader in a large batch, which can leave the memory and come back. */
 export class LargeRead<T> implements LargeReader {
   readonly endOffset: number;
+  /** Compaction has replaced the batch. The last step has not advanced, and the reader must look again. */
+  isReplaced = false;
   readonly #all: LargeBatches;
   readonly #log: PartitionReader;
   readonly #encoding: RecordEncoding<T>;
@@ -69,6 +71,10 @@ export class LargeRead<T> implements LargeReader {
    */
   next(offset: number): Step<T> | undefined {
     const cursor = this.#open(offset);
+    if (this.isReplaced) {
+      if (this.#unfinished !== undefined) throw changedWhileSent(offset);
+      return { chunk: undefined, nextOffset: offset, isPartial: false };
+    }
     const step = cursor && this.#step(cursor, offset);
     this.#isWaiting = step === undefined;
     return step;
@@ -96,7 +102,8 @@ export class LargeRead<T> implements LargeReader {
     if (this.#large !== undefined && this.#large.erasures !== log.erasures) this.close();
     const large = (this.#large ??= this.#all.join(this, log, offset, this.endOffset));
     if (large.failure !== undefined) throw large.failure.error;
-    if (large.content === undefined) return undefined;
+    this.isReplaced = large.lacks(offset);
+    if (large.content === undefined || this.isReplaced) return undefined;
     this.#all.use(large);
     if (this.#cursor !== undefined) return this.#cursor;
     const { batch, records } = large.content;
@@ -126,10 +133,7 @@ export class LargeRead<T> implements LargeReader {
 
   #nextPiece(record: Unfinished<T>): Step<T> {
     const { piece: chunk, offset } = record;
-    if (record.crc !== this.#crc) {
-      const message = `records in the batch of offset ${offset} were erased while it was sent: read it again`;
-      throw new ProglogError("UNAVAILABLE", message);
-    }
+    if (record.crc !== this.#crc) throw changedWhileSent(offset);
     const next = record.pieces.next();
     this.#unfinished = next.done === true ? undefined : record;
     if (next.done === true) return { chunk, nextOffset: offset + 1, isPartial: false };
@@ -143,13 +147,18 @@ export class LargeRead<T> implements LargeReader {
   };
 }
 
-/** The first record of a large batch at or after an offset; undefined if there is none. */
+function changedWhileSent(offset: number): ProglogError {
+  const message = `records in the batch of offset ${offset} were erased or compacted while it was sent: read it again`;
+  return new ProglogError("UNAVAILABLE", message);
+}
+
+/** The first record of a large batch at or after an offset, or else the offset at which to continue. */
 export async function readLargeRecord<T>(
   source: { readonly large: LargeBatches; readonly log: PartitionReader },
   range: { readonly offset: number; readonly endOffset: number },
   encode: RecordEncoding<T>["encode"],
   signal: AbortSignal,
-): Promise<T | undefined> {
+): Promise<Step<T>> {
   let resume: (() => void) | undefined;
   const wake = (): void => resume?.();
   const read = new LargeRead(source, range.endOffset, { encode }, wake);
@@ -158,7 +167,7 @@ export async function readLargeRecord<T>(
     for (;;) {
       signal.throwIfAborted();
       const step = read.next(range.offset);
-      if (step !== undefined) return step.chunk;
+      if (step !== undefined) return step;
       await new Promise<void>((resolve) => (resume = resolve));
       // All readers of a batch wake at once, and each of them looks for its record.
       await source.large.turns.run(nextTurn);
@@ -171,14 +180,14 @@ export async function readLargeRecord<T>(
 
 /**
  * Runs `work` on a whole large batch, when it is in memory. If its turn ends before the work does, its
- * memory counts for the caller from then on.
+ * memory counts for the caller from then on. Resolves with false if compaction has replaced the batch.
  */
 export async function withLargeBatch(
   { large: all, log }: { readonly large: LargeBatches; readonly log: PartitionReader },
   range: { readonly offset: number; readonly endOffset: number },
   caller: { readonly signal: AbortSignal; readonly holding: Pick<Holding, "hold"> | undefined },
   work: (content: NonNullable<LargeBatch["content"]>) => Promise<void>,
-): Promise<void> {
+): Promise<boolean> {
   const { signal, holding } = caller;
   let resume: (() => void) | undefined;
   let large: LargeBatch | undefined;
@@ -200,11 +209,12 @@ export async function withLargeBatch(
       large ??= all.join(reader, log, range.offset, range.endOffset);
       const { content, failure } = large;
       if (failure !== undefined) throw failure.error;
+      if (large.lacks(range.offset)) return false;
       if (content !== undefined) {
         all.use(large);
         usedBytes = content.batch.length + content.records.length;
         await work(content);
-        return;
+        return true;
       }
       await new Promise<void>((resolve) => (resume = resolve));
     }

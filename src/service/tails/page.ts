@@ -35,6 +35,8 @@ export interface Run {
   readonly inflated: ReadonlyMap<Uint8Array, Uint8Array> | undefined;
   /** The only batch is too large for a page, and is not decompressed: see `LargeBatches`. */
   readonly isLarge?: boolean;
+  /** A result of `cutRun`. */
+  readonly isCut?: boolean;
 }
 
 /**
@@ -233,7 +235,7 @@ export class PageCache {
   readonly #version: () => unknown;
   #seen: unknown;
 
-  /** All pages are dropped when `version` returns something else, because records were erased. */
+  /** All pages are dropped when `version` returns something else, because batches were replaced. */
   constructor(kept: KeptPages, version: () => unknown = () => undefined) {
     this.#kept = kept;
     this.#version = version;

@@ -1,10 +1,11 @@
 import type { PartitionReader } from "../topics.ts";
 import * as limits from "../limits.ts";
-import type { Run } from "./page.ts";
+import type { Run, TailFormat } from "./page.ts";
 import type { Slots } from "./slots.ts";
 
 /** One read from the disk, for all streams at the same offset. */
 export class TailRead {
+  readonly reads: TailReads;
   readonly offset: number;
   run: Run | undefined;
   error: unknown;
@@ -13,13 +14,17 @@ export class TailRead {
   /** Streams that have not processed the result yet. */
   readonly waiting: Set<TailReader> = new Set<TailReader>();
 
-  constructor(offset: number) {
+  constructor(reads: TailReads, offset: number) {
+    this.reads = reads;
     this.offset = offset;
   }
 }
 
 /** Prepares batches for their readers. Only readers of records need them decompressed. */
-type RunOf = (batches: readonly Uint8Array[]) => Run | Promise<Run>;
+type RunOf = (batches: readonly Uint8Array[], offset: number) => Run | Promise<Run>;
+
+/** Readers share a read only if they need it in the same form. */
+export type ReadKind = TailFormat["kind"] | "cut";
 
 export interface TailReader {
   /** The result is available. The reader calls `TailReads.release` in its next turn. */
@@ -49,7 +54,7 @@ export class TailReads {
   start(offset: number, reader: TailReader): TailRead {
     let read = this.#byOffset.get(offset);
     if (read === undefined) {
-      read = new TailRead(offset);
+      read = new TailRead(this, offset);
       this.#byOffset.set(offset, read);
       this.#queue.push(read);
     }
@@ -78,7 +83,7 @@ export class TailReads {
     read.erasures = this.#log.erasures;
     try {
       const batches = await this.#log.read(read.offset, limits.readChunkBytes);
-      read.run = await this.#runOf(batches);
+      read.run = await this.#runOf(batches, read.offset);
     } catch (error) {
       read.error = error;
     }

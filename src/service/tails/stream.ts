@@ -10,7 +10,7 @@ import { LargeRead } from "./large-read.ts";
 import type { Step } from "./large-read.ts";
 import { BatchPage, firstOffset, RecordPage, trimBatches } from "./page.ts";
 import type { Page, PageCache, Run, TailFormat } from "./page.ts";
-import type { TailRead, TailReader, TailReads } from "./reads.ts";
+import type { ReadKind, TailRead, TailReader, TailReads } from "./reads.ts";
 
 /** An entry in the queues of `Tails`, which calls `turn`. */
 export abstract class TailEntry extends Linked {
@@ -22,7 +22,7 @@ export abstract class TailEntry extends Linked {
 /** `PartitionTails` as its entries see it. Each call moves the entry to another queue. */
 export interface TailHost {
   readonly log: PartitionReader;
-  readonly reads: Readonly<Record<TailFormat["kind"], TailReads>>;
+  readonly reads: Readonly<Record<ReadKind, TailReads>>;
   readonly large: LargeBatches;
   /** The entry has everything that can be read. */
   wait(entry: TailEntry): void;
@@ -196,7 +196,7 @@ export class TailStream extends TailEntry implements TailReader {
   #largeStep(): Step<Buffer> | undefined {
     const large = this.#large;
     const step = large?.next(this.#offset);
-    if (step !== undefined && step.nextOffset === large?.endOffset) {
+    if (large !== undefined && (large.isReplaced || step?.nextOffset === large.endOffset)) {
       large.close();
       this.#large = undefined;
     }
@@ -247,13 +247,26 @@ export class TailStream extends TailEntry implements TailReader {
       this.#hasReadTo(endOffset);
       return undefined;
     }
-    if (read !== undefined) return this.#enter(this.#pageOf(read));
-    const known = this.#cache.find(this.#pageKey, offset) ?? this.#cache.find(offset, offset);
-    if (known !== undefined && !this.#trims) return this.#enter(known);
-    const run = this.#runInMemory();
-    if (run !== undefined) return this.#enter(this.#pageOf(run));
-    this.#read = this.#tails.reads[this.format.kind].start(offset, this);
+    if (read?.isCut === true) return this.#enter(this.#pageOf(read));
+    const { kind } = this.format;
+    const isFirst = this.#pageKey < 0;
+    // The client may have the earlier records from a server on the other side of a switch.
+    let needsCut = kind === "batches" && isFirst && log.isCompacted === true;
+    const known = needsCut || read !== undefined ? undefined : this.#knownPage();
+    if (known !== undefined) return this.#enter(known);
+    const run = needsCut ? undefined : (read ?? this.#runInMemory());
+    needsCut ||= kind === "batches" && !isFirst && run !== undefined && firstOffset(run) < offset;
+    if (run !== undefined && !needsCut) return this.#enter(this.#pageOf(run));
+    this.#read = this.#tails.reads[needsCut ? "cut" : kind].start(offset, this);
     return undefined;
+  }
+
+  /** A page of batches is one chunk, so it must begin at the offset. */
+  #knownPage(): Page | undefined {
+    const offset = this.#offset;
+    if (this.#trims) return undefined;
+    const same = this.format.kind === "records" ? this.#cache.find(this.#pageKey, offset) : undefined;
+    return same ?? this.#cache.find(offset, offset);
   }
 
   /** With a limit, batches are cut to the remaining records, so their page cannot be shared. */
@@ -301,13 +314,13 @@ export class TailStream extends TailEntry implements TailReader {
     if (read === undefined) return undefined;
     this.#dropRead();
     if (read.run === undefined) throw failureOf(read.error);
-    // Otherwise, records were erased meanwhile, and the stream reads again.
+    // Otherwise, batches were replaced meanwhile, and the stream reads again.
     return read.erasures === this.#tails.log.erasures ? read.run : undefined;
   }
 
   #dropRead(): void {
     if (this.#read === undefined) return;
-    this.#tails.reads[this.format.kind].release(this.#read, this);
+    this.#read.reads.release(this.#read, this);
     this.#read = undefined;
   }
 }

@@ -5,11 +5,13 @@ import { LinkedList } from "../linked-list.ts";
 import { processMeter } from "../memory/meter.ts";
 import { SearchTurns } from "../search/search-turns.ts";
 import type { PartitionReader, Topics } from "../topics.ts";
+import { cutRun } from "./cut.ts";
 import { inflateRun } from "./inflate.ts";
 import { LargeBatches } from "./large-batches.ts";
 import { KeptPages, PageCache } from "./page.ts";
 import type { TailFormat } from "./page.ts";
 import { TailReads } from "./reads.ts";
+import type { ReadKind } from "./reads.ts";
 import { Slots } from "./slots.ts";
 import { TailEntry, TailStream } from "./stream.ts";
 import type { TailHost, TailOptions, TailSink } from "./stream.ts";
@@ -158,7 +160,7 @@ export class PartitionTails implements TailHost {
   /** The readers of all partitions. */
   readonly all: Tails;
   readonly log: PartitionReader;
-  readonly reads: Readonly<Record<TailFormat["kind"], TailReads>>;
+  readonly reads: Readonly<Record<ReadKind, TailReads>>;
   readonly #waiting = new LinkedList<TailEntry>();
   readonly #held = new LinkedList<TailEntry>();
   readonly #formats = new Map<TailFormat, { cache: PageCache; streams: number }>();
@@ -176,6 +178,7 @@ export class PartitionTails implements TailHost {
         batches,
         inflated: undefined,
       })),
+      cut: new TailReads(log, this.all.reads, cutRun),
     };
   }
 
