@@ -56,10 +56,10 @@ export {
   checkRecord,
   encodeBatch,
   portableBatch,
-  setInt64,
   recordBytes,
   recordSize,
   replaceRecords,
+  setInt64,
 } from "./records/batch-write.ts";
 export {
   BATCH_ATTRIBUTES,

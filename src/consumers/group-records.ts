@@ -1,6 +1,6 @@
 import { ProglogError } from "../base/index.ts";
 import type { Clock, LeasedRecord } from "../base/index.ts";
-import { DEAD_LETTERS } from "../dispatch/index.ts";
+import { DEAD_LETTERS, holeAt } from "../dispatch/index.ts";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "../dispatch/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import { completed, deadTopicOf, originOfOmitted } from "./dead-letter.ts";
@@ -77,11 +77,12 @@ export class GroupRecords implements RecordsOwner {
   /** The records of a lease that was given earlier, without those that no longer exist. */
   async fetchLeased({ source, from, to }: Leased): Promise<LeasedRecord[]> {
     const records: LeasedRecord[] = [];
-    for (let offset = from; offset < to; offset++) {
+    for (let offset = from; offset < to;) {
       const found = await this.fetch(source, offset);
       if (found.kind === "record") records.push(found.record);
       // A result for a later record would finish this one.
       else if (found.kind !== "gone") break;
+      offset = found.kind === "gone" ? holeAt(this.of(source), offset, "front").to : offset + 1;
     }
     return records;
   }

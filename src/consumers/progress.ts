@@ -50,7 +50,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
   for (const source of group.sources) {
     skippedRecords += source.skipped;
     for (const lane of source.lanes.values()) {
-      if (lane.lease !== undefined) leasedRecords += Math.max(0, lane.lease.to - lane.from);
+      if (lane.lease !== undefined) leasedRecords += leasedIn(lane, lane.lease.to);
       else if (isWaiting(lane)) waitingLanes += 1;
       oldestAgeMs = Math.max(oldestAgeMs, ageOf(lane, wallMs));
     }
@@ -139,6 +139,11 @@ function workersOf(groups: ActiveGroups, group: Group): string[] {
   const workers = new Set([...group.holders.keys(), ...polling, ...recent]);
   workers.delete("");
   return [...workers];
+}
+
+/** A run can have gaps. */
+function leasedIn({ from, count }: Lane, to: number): number {
+  return Math.max(0, Math.min(count, to - from));
 }
 
 function isWaiting({ failures, expiries, notBeforeMs, isDoomed }: Lane): boolean {

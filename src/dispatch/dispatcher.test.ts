@@ -137,3 +137,52 @@ test("a subject leaves room for the next one", () => {
   });
   assert.deepEqual(filled, [750, 187, 63]);
 });
+
+/** Records at the offsets 0, 100, … 900, with gaps between them. */
+function sparse(): Fixture {
+  const fixture = new Fixture("partition");
+  fixture.records.rangeRecords = 250;
+  for (let count = 0; count < 10; count++) {
+    fixture.records.keys.push(count);
+    fixture.records.addGap(99);
+  }
+  return fixture;
+}
+
+const offsetsIn = ({ records }: Offered): number[] => records.map(({ offset }) => offset);
+
+test("a run continues across gaps, and only its records count", () => {
+  const fixture = sparse();
+  const run = only(fixture.lease({ runRecords: 4 }));
+  assert.deepEqual([offsetsIn(run), run.to], [[0, 100, 200, 300], 301]);
+  assert.equal(fixture.group.partitions[0]?.pending, 4);
+  fixture.report(run);
+  const report = fixture.commit().reports.get(fixture.group);
+  assert.deepEqual([report?.done, report?.skipped], [4, 0]);
+  fixture.records.keys[600] = undefined;
+  assert.deepEqual(offsetsIn(only(fixture.lease({ runRecords: 9 }))), [400, 500], "600 is erased");
+});
+
+test("after an expiry within a gap, a new leader continues at the next record, and skips nothing", () => {
+  const fixture = sparse();
+  fixture.report(only(fixture.lease({ runRecords: 4 })), "done", 100);
+  fixture.commit();
+  fixture.failOver();
+  fixture.pass(10_000);
+  const again = only(fixture.lease({ runRecords: 3 }));
+  assert.deepEqual([offsetsIn(again), again.attempt], [[200, 300, 400], 2]);
+  fixture.report(again);
+  const { pending, skipped } = fixture.group.partitions[0] ?? assert.fail();
+  assert.deepEqual([pending, skipped], [0, 0]);
+});
+
+test("the record after a compacted one does not inherit its failures", () => {
+  const fixture = sparse();
+  fixture.report(only(fixture.lease({ runRecords: 4 })), "fail", 100);
+  fixture.records.keys[100] = undefined;
+  fixture.records.gaps.add(100);
+  fixture.pass(10_000);
+  const next = only(fixture.lease({ runRecords: 2 }));
+  assert.deepEqual([offsetsIn(next), next.attempt], [[200, 300], 1]);
+  assert.equal(fixture.group.partitions[0]?.skipped, 1);
+});

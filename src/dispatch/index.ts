@@ -26,6 +26,7 @@ export { type Leased, leasesOfRequest, Offer, type Offered, type Poll } from "./
 export { Quota } from "./quota.ts";
 export {
   type Found,
+  holeAt,
   indexAt,
   type KeyRange,
   NO_KEY,

@@ -3,6 +3,7 @@ import { Deque } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
 import { NO_KEY } from "./records.ts";
+import type { Hole } from "./records.ts";
 import { Lane } from "./state.ts";
 import type { Group, Source } from "./state.ts";
 
@@ -86,7 +87,7 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   const { source } = lane;
   const { group } = source;
   const { context } = group;
-  const count = to - lane.from;
+  const count = group.order === "partition" ? recordsBelow(lane, to, outcome === "done" ? 0 : 1) : 1;
   lane.count -= count;
   source.pending -= count;
   if (group.order === "partition") {
@@ -105,7 +106,29 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   if (!lane.isSuspect) lane.suspectTo = 0;
   context.changes.lane(lane);
   if (outcome === "skipped") countSkipped(source, count);
-  else context.changes.reportOf(group)[outcome] += count;
+  else context.changes.reportOf(group)[outcome] += outcome === "dead" ? 1 : count;
+}
+
+/**
+ * In the order `partition`, a lane has all records from its front to the cursor. It does not store where
+ * gaps are between them, so their number is a share that is exact at the lane's end.
+ */
+function recordsBelow({ from, count, source }: Lane, to: number, least: number): number {
+  if (to >= source.cursor) return count;
+  const share = Math.floor((count * (to - from)) / (source.cursor - from));
+  return Math.min(count - 1, Math.max(least, share));
+}
+
+/** Moves the front of a lane in the order `partition` past a hole. Call `place` afterwards. */
+export function passHole(lane: Lane, { to, isGap }: Hole): void {
+  const { cursor, group } = lane.source;
+  // A front that has failed was a record, and the next one must not inherit its failures.
+  if (!isGap || to >= cursor || lane.failures + lane.expiredProbes > 0) {
+    finish(lane, Math.min(to, cursor), "skipped");
+    return;
+  }
+  lane.from = to;
+  group.context.changes.lane(lane);
 }
 
 export function countSkipped(source: Source, count: number): void {

@@ -2,10 +2,11 @@
 import type { LeasedRecord } from "../base/index.ts";
 import { advance } from "./cursor.ts";
 import type { Budget } from "./cursor.ts";
-import { finish, makeReady, place } from "./lanes.ts";
+import { finish, makeReady, passHole, place } from "./lanes.ts";
 import { beginLease, extendLease, grantFor, parkIfTwinned } from "./leases.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
+import { holeAt } from "./records.ts";
 import type { Found, SourceRecords } from "./records.ts";
 import { refuseFront } from "./results.ts";
 import type { RetryPolicy } from "./results.ts";
@@ -189,7 +190,8 @@ export class Offer implements Budget {
       // A worker is drained for a probe, and waits for it.
       if (!lane.isSuspect) group.unread.push(lane);
     } else if (found.kind === "gone") {
-      finish(lane, lane.from + 1, "skipped");
+      if (group.order === "partition") passHole(lane, holeAt(records, lane.from, "front"));
+      else finish(lane, lane.from + 1, "skipped");
       // The partition's cursor has waited for its lane.
       if (group.order === "partition" && lane.count === 0) this.#sources?.push(lane.source);
       place(lane);
@@ -202,20 +204,27 @@ export class Offer implements Budget {
     return undefined;
   }
 
-  /** Adds the next records up to the first gap, so that the lane's records stay a range. */
+  /** Adds the next records, also across gaps. It ends before a lost record, which must be counted. */
   #extendRun(lane: Lane, run: LeasedRecord[], recordsMax: number, bytesMax: number): number {
     const { source, from } = lane;
     const records = this.#recordsOf(source);
-    const end = Math.min(records.end, from + recordsMax);
+    const { end } = records;
     let bytes = 0;
-    while (from + run.length < end) {
-      const found = records.recordAt(from + run.length, "cursor");
+    let passed = 0;
+    for (let offset = from + 1; offset < end && run.length < recordsMax;) {
+      const found = records.recordAt(offset, "cursor");
+      const hole = found?.kind === "gone" ? holeAt(records, offset, "cursor") : undefined;
+      if (hole?.isGap === true && --this.steps > 0) {
+        offset = hole.to;
+        continue;
+      }
       if (found?.kind !== "record" || bytes + found.bytes > bytesMax) break;
       run.push(found.record);
       bytes += found.bytes;
+      if (offset >= source.cursor) passed += 1;
+      offset += 1;
     }
-    const passed = Math.max(0, from + run.length - source.cursor);
-    source.cursor += passed;
+    source.cursor = Math.max(source.cursor, endOf(run));
     source.pending += passed;
     lane.count += passed;
     this.steps -= run.length;
@@ -254,7 +263,7 @@ function lease(lane: Lane, grant: Grant, records: readonly LeasedRecord[]): Offe
   const { source, from, isSuspect: isProbe } = lane;
   const { group } = source;
   const { serial, wallMs, changes } = group.context;
-  const to = from + records.length;
+  const to = endOf(records);
   const given = { serial, from, to, isProbe, grant };
   beginLease(lane, given);
   lane.leasedTo = Math.max(lane.leasedTo, to);
@@ -263,6 +272,10 @@ function lease(lane: Lane, grant: Grant, records: readonly LeasedRecord[]): Offe
   changes.lane(lane);
   if (isProbe && group.drain?.worker === grant.worker) group.drain = undefined;
   return { token: tokenOf(lane, given), source, attempt: attemptOf(lane), from, to, records };
+}
+
+function endOf(run: readonly LeasedRecord[]): number {
+  return (run.at(-1) as LeasedRecord).offset + 1;
 }
 
 function attemptOf({ failures, expiries }: Lane): number {

@@ -37,6 +37,22 @@ export interface SourceRecords {
   recordAt(offset: number, purpose: Purpose): Found | undefined;
 }
 
+/** Offsets without a record. */
+export interface Hole {
+  readonly to: number;
+  /** None of them has lost a record that the group was to handle. */
+  readonly isGap: boolean;
+}
+
+/** The hole that begins at an offset whose record is gone, as far as it is in memory. */
+export function holeAt(records: SourceRecords, offset: number, purpose: Purpose): Hole {
+  const range = offset < records.lowest ? undefined : records.keysAt(offset, purpose);
+  const next = range && (range.offsets[indexAt(range, offset)] ?? range.to);
+  const to = Math.max(offset + 1, next ?? records.lowest);
+  const gaps = range === undefined ? 0 : range.gapsBelow(to) - range.gapsBelow(offset);
+  return { to, isGap: gaps === to - offset };
+}
+
 /** The position of the first record at or after an offset. */
 export function indexAt(
   { from, offsets }: Pick<KeyRange, "from" | "offsets">,

@@ -47,9 +47,9 @@ export function targetOf(
 
 /**
  * The readers of the partition that a request names. Returns a promise if this server must first
- * catch up: for a linearizable request, if the partition `awaitsRemoval`, and if it does not know the
- * topic, or only an earlier one with its name. Throws or rejects with `PERMISSION_DENIED`, and with
- * `UNKNOWN_LOG` also if another topic has the name now.
+ * catch up: for a linearizable request, and if it does not know the topic, or only an earlier one
+ * with its name. Throws or rejects with `PERMISSION_DENIED`, and with `UNKNOWN_LOG` also if another
+ * topic has the name now.
  */
 export function tailsOf(
   tails: Tails,
@@ -61,7 +61,7 @@ export function tailsOf(
   const of = partitionIn(request);
   // The topic that this server knows may have been deleted and created again.
   const known = request.linearizable === true ? undefined : tails.topics.partition(of);
-  const isMeant = known !== undefined && epochFits(known, request) && known.awaitsRemoval !== true;
+  const isMeant = known !== undefined && epochFits(known, request);
   return isMeant ? tails.of(known) : findTails(tails, of, request, signal);
 }
 

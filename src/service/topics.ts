@@ -180,12 +180,6 @@ export interface PartitionReader extends TopicPartition {
   /** Whether this or another server may have packed the records into other batches. */
   readonly isCompacted?: boolean;
 
-  /**
-   * Whether this server has got batches without their records, and not yet the entry that removes or
-   * replaces them. Until then, it cannot tell where the partition begins.
-   */
-  readonly awaitsRemoval?: boolean;
-
   /** Whether a record was erased. In its batch, it looks like one that was appended without content. */
   isErased(offset: number): boolean;
 }

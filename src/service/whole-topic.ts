@@ -14,7 +14,7 @@ import type { PartitionReader, Topics } from "./topics.ts";
 
 /**
  * The partitions of the topic that a request names, in their order. A server that does not know
- * `request.partition`, or awaits a removal in one of them, catches up first. Rejects like `tailsOf`.
+ * `request.partition` catches up first. Rejects like `tailsOf`.
  */
 export async function findPartitions(
   tails: Tails,
@@ -22,9 +22,6 @@ export async function findPartitions(
   signal: AbortSignal,
 ): Promise<PartitionReader[]> {
   const { log } = await tailsOf(tails, request, undefined, () => signal);
-  const partitions = partitionsFrom(tails.topics, log, 0);
-  if (!partitions.some(({ awaitsRemoval }) => awaitsRemoval === true)) return partitions;
-  await tails.topics.readBarrier(signal);
   return partitionsFrom(tails.topics, log, 0);
 }
 

@@ -37,6 +37,10 @@ export class ArrayRecords implements SourceRecords {
     return this.keys.length;
   }
 
+  addGap(length: number): void {
+    for (let count = 0; count < length; count++) this.gaps.add(this.keys.push(undefined) - 1);
+  }
+
   exists(offset: number): boolean {
     return offset >= this.lowest && this.keys[offset] !== undefined;
   }

@@ -34,9 +34,11 @@ export class Model {
   readonly #handled = [new Set<number>(), new Set<number>()] as const;
   readonly #firstDone = new Set<string>();
   readonly #held: Held[] = [];
+  readonly #hasGaps: boolean;
   #finishedCount = 0;
 
   constructor(seed: number) {
+    this.#hasGaps = seed % 3 === 0;
     const random = (this.#random = seededRandom(seed));
     this.#fixture = new Fixture(ORDERS[seed % ORDERS.length] as ConsumerOrder, 2);
     for (const records of this.#fixture.partitions) {
@@ -53,12 +55,15 @@ export class Model {
     this.#checkStored();
     const { partitions } = this.#fixture;
     const total = partitions.reduce((sum, { end }) => sum + end, 0);
-    for (let step = 0; step < 20 * total && this.#finishedCount < total; step++) {
+    const isOpen = ({ cursor, pending, partition }: Source): boolean =>
+      pending > 0 || cursor < (partitions[partition] as ArrayRecords).end;
+    for (let step = 0; step < 20 * total && this.#fixture.group.partitions.some(isOpen); step++) {
       this.#fixture.pass(300);
       for (const held of this.#lease()) this.#report(held, "done", held.lease.to - 1);
       this.#commit();
     }
-    assert.equal(this.#finishedCount, total, "each record is finished once");
+    // Gaps count as skipped if retention removes them.
+    if (!this.#hasGaps) assert.equal(this.#finishedCount, total, "each record is finished once");
     for (const [partition, records] of partitions.entries()) {
       const lost = this.#unhandled(partition, records.end);
       assert.deepEqual(lost, [], "each record that exists was handled");
@@ -77,6 +82,7 @@ export class Model {
     const kind = below(random, 100);
     if (kind < 12) {
       for (let count = below(random, 8); count > 0; count--) {
+        if (this.#hasGaps && chance(random, 0.4)) records.addGap(1 + below(random, 5));
         records.keys.push(chance(random, 0.1) ? NO_KEY : below(random, 4));
       }
     } else if (kind < 40) this.#lease();
@@ -86,6 +92,15 @@ export class Model {
     else if (kind < 98) this.#rewrite();
     else if (kind < 99) records.lowest += below(random, (records.end - records.lowest) >> 1);
     else if (records.end > 0) records.keys[below(random, records.end)] = undefined;
+    if (this.#hasGaps && kind < 3) this.#compact(records);
+  }
+
+  /** Also removes records that lanes have. */
+  #compact(records: ArrayRecords): void {
+    for (let offset = below(this.#random, records.end + 1); offset < records.end; offset += 3) {
+      records.keys[offset] = undefined;
+      records.gaps.add(offset);
+    }
   }
 
   #lease(): Held[] {
@@ -126,7 +141,8 @@ export class Model {
     const held = candidates[below(random, candidates.length)];
     if (held === undefined) return;
     const outcome = OUTCOMES[below(random, OUTCOMES.length)] as WorkOutcome;
-    this.#report(held, outcome, held.next + below(random, held.lease.to - held.next));
+    const left = held.lease.records.filter(({ offset }) => offset >= held.next);
+    this.#report(held, outcome, left[below(random, left.length)]?.offset ?? held.next);
   }
 
   #report(held: Held, outcome: WorkOutcome, offset: number): void {
