@@ -379,6 +379,10 @@ export class ReplicaPartition {
     return this.#deps.replica.erasures;
   }
 
+  get isCompacted(): boolean {
+    return this.#records.isCompacted;
+  }
+
   isErased(offset: number): boolean {
     const { erasures } = this.#deps.replica.topicTable;
     return erasures.within(this, { from: offset, to: offset + 1 }).length > 0;

@@ -24,7 +24,7 @@ import type {
   TargetedBatch,
   TopicPartition,
 } from "../base/index.ts";
-import { checkErasure, partitionNamed, Partitions, tryErasure } from "../log/index.ts";
+import { awaitsCopy, checkErasure, partitionNamed, Partitions, tryErasure } from "../log/index.ts";
 import type {
   CommittedPartition,
   OffsetRange,
@@ -298,11 +298,28 @@ export class Replica implements AsyncDisposable {
     const { lowestOffset, highWatermark: limitOffset } = from;
     if (offset < lowestOffset || offset > limitOffset) throw offsetOutOfRange(offset, from);
     if (offset === limitOffset) return [];
+    const options = { maxBytes, limitOffset, isolation };
     try {
-      return await from.readBatches(offset, { maxBytes, limitOffset, isolation });
+      return await from.readBatches(offset, options);
     } catch (error) {
-      throw this.#temporaryIfRepairable(error);
+      if (!awaitsCopy(error)) throw this.#temporaryIfRepairable(error);
+      return this.#caughtUp(() => from.readBatches(offset, options), signal);
     }
+  }
+
+  /**
+   * Repeats a read of records that other replicas have compacted, when this one has their copy. If the
+   * leader has none either, as after a forced recovery, they are lost.
+   */
+  async #caughtUp<T>(read: () => Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+    const { erasures } = this;
+    await this.readBarrier(signal);
+    return read().catch((error: unknown) => {
+      if (!awaitsCopy(error)) throw this.#temporaryIfRepairable(error);
+      if (erasures === this.erasures) throw error;
+      const message = "this server is behind a further round of compaction: try again";
+      throw new ProglogError("UNAVAILABLE", message, { cause: error });
+    });
   }
 
   /**
@@ -352,7 +369,10 @@ export class Replica implements AsyncDisposable {
     from: PartitionRecords = this.partitions.default,
   ): Promise<number | undefined> {
     if (signal?.aborted === true) return Promise.reject(abortError(signal));
-    return from.offsetAtTime(timestampMs);
+    return from.offsetAtTime(timestampMs).catch((error: unknown) => {
+      if (!awaitsCopy(error)) throw error;
+      return this.#caughtUp(() => from.offsetAtTime(timestampMs), signal);
+    });
   }
 
   /**

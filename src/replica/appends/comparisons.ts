@@ -162,9 +162,9 @@ class Originals {
     this.#log = log;
   }
 
-  /** Whether retention has deleted the batch. */
-  isDeleted({ batch, partition }: Place): boolean {
-    return batch.baseOffset + batch.recordCount <= (partition ?? this.#log).lowestOffset;
+  /** Whether retention or compaction has deleted the batch. */
+  isDeleted(place: Place): boolean {
+    return place.batch.baseOffset + place.batch.recordCount <= this.#lowestOffset(place);
   }
 
   /** Returns the batch if it is in memory. */
@@ -202,13 +202,17 @@ class Originals {
    * Retention may have deleted the first records, but the batch remains until its last one is
    * deleted.
    */
-  #rangeOf({ batch, partition }: Place): Range {
-    const { lowestOffset } = partition ?? this.#log;
+  #rangeOf(place: Place): Range {
+    const { batch } = place;
     const limitOffset = batch.baseOffset + batch.recordCount;
     return [
-      Math.max(batch.baseOffset, lowestOffset),
+      Math.max(batch.baseOffset, this.#lowestOffset(place)),
       { maxBytes: 1, limitOffset, isolation: "uncommitted" },
     ];
+  }
+
+  #lowestOffset({ partition }: Place): number {
+    return partition?.ownLowestOffset ?? this.#log.lowestOffset;
   }
 
   #readsOf({ partition }: Place): Pick<PartitionReads, "readBatches" | "readCached"> {
