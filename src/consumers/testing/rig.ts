@@ -155,7 +155,7 @@ export function withRig(run: (rig: Rig) => Promise<void>, partitions = 1): Promi
         rig.consumers.close();
       }
     },
-    { inflate: inflateInPieces },
+    { inflate: inflateInPieces, compaction: {} },
   );
 }
 

@@ -1,0 +1,77 @@
+/** A follower that has got the originals of a round without their records, and not yet their copy. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { decodeBatch, encodeBatch } from "../../src/base/index.ts";
+import { loadCompaction, recoverAlone } from "../../src/replica/index.ts";
+import { readIndexTimeoutMs } from "../../src/replica/limits.ts";
+import { COMPACT_AT_ONCE } from "../support/compacted.ts";
+import { bytesOf, Cluster } from "./cluster.ts";
+import type { Server } from "./cluster.ts";
+
+const TO = { topic: "prices", partition: 0 };
+const COUNT = 40;
+
+await loadCompaction();
+
+/** The first record has a key of its own. The policy becomes `compact` while the follower is away. */
+async function fallBehind(cluster: Cluster): Promise<Server> {
+  const leader = await cluster.leader();
+  const follower = cluster.servers.find((each) => each !== leader) ?? assert.fail();
+  const { running } = leader;
+  await cluster.wait(running.changeTopic({ kind: "create", name: TO.topic, partitions: 1 }));
+  await cluster.caughtUp(leader);
+  cluster.isolate(follower.id);
+  for (let offset = 0; offset < COUNT; offset++) {
+    const record = { key: bytesOf(offset === 0 ? "old" : "k"), value: new Uint8Array(500) };
+    await cluster.wait(running.appends.appendBatch(encodeBatch([record], { nowMs: 1 }), { to: TO }));
+    // These keep the segments, so that the follower gets entries instead of a new start.
+    if (offset % 4 === 0) await cluster.append(leader, "stays");
+  }
+  const withheldFrom = leader.opened.lastIndex + 1;
+  await cluster.wait(running.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE }));
+  await cluster.run(5);
+  await cluster.wait(running.compaction.look());
+  assert.equal(running.recordsAt(TO)?.ownLowestOffset, COUNT);
+  await cluster.wait(leader.opened.reclaim());
+  await cluster.restart(leader, { keep: "all" });
+
+  cluster.lose = (message) => {
+    if (message.to !== follower.id || !("entries" in message)) return false;
+    const entries = message.entries.filter(({ index }) => index < withheldFrom);
+    follower.replica?.receive({ ...message, entries });
+    return true;
+  };
+  cluster.heal();
+  await cluster.until(() => follower.running.recordsAt(TO)?.highWatermark === COUNT);
+  return follower;
+}
+
+async function readFromStart({ running }: Server): Promise<number[]> {
+  const records = running.recordsAt(TO) ?? assert.fail();
+  const batches = await running.read(records.lowestOffset, 1e6, undefined, records);
+  return batches.flatMap((batch) => decodeBatch(batch)).map(({ offset }) => offset);
+}
+
+test("reads wait until it has the copy, or fail as unavailable", async () => {
+  await using cluster = await Cluster.start({ compaction: {} });
+  const follower = await fallBehind(cluster);
+  const refused = cluster.wait(readFromStart(follower), 2 * readIndexTimeoutMs);
+  await assert.rejects(refused, { code: "UNAVAILABLE" });
+
+  const read = readFromStart(follower);
+  const found = follower.running.offsetAtTime(0, undefined, follower.running.recordsAt(TO));
+  await cluster.run(50);
+  cluster.lose = () => false;
+  assert.deepEqual(await cluster.wait(Promise.all([read, found])), [[0, COUNT - 1], 0]);
+});
+
+test("after a forced recovery from it, reads report the loss", async () => {
+  await using cluster = await Cluster.start({ compaction: {} });
+  const follower = await fallBehind(cluster);
+  cluster.isolate(follower.id);
+  await cluster.wait(follower.running.close());
+  await cluster.wait(recoverAlone(follower.opened, follower.member, cluster.clock.now()));
+  await cluster.restart(follower, { keep: "all" });
+  await cluster.leader(follower.id);
+  await assert.rejects(cluster.wait(readFromStart(follower)), { code: "DATA_LOSS" });
+});
