@@ -12,7 +12,7 @@ import { decodeBatch } from "../../src/base/index.ts";
 import { Log } from "../../src/log/index.ts";
 import type { LogOptions } from "../../src/log/index.ts";
 import { ProducerTable, Replica } from "../../src/replica/index.ts";
-import type { PeerMessage } from "../../src/replica/index.ts";
+import type { PeerMessage, ReplicaOptions } from "../../src/replica/index.ts";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import type { CrashOptions } from "../../sim/disk/index.ts";
 
@@ -87,6 +87,7 @@ export interface ClusterOptions {
   readonly seed?: number;
   readonly log?: Partial<LogOptions>;
   readonly inflate?: InflateInPieces;
+  readonly compaction?: ReplicaOptions["compaction"];
 }
 
 const NAMES = ["one", "two", "three", "four", "five", "six"];
@@ -181,6 +182,7 @@ export class Cluster implements AsyncDisposable {
       clock: this.clock,
       random: this.#random,
       inflate: this.#options.inflate,
+      compaction: this.#options.compaction,
       schedule: (task) => void this.clock.after(0, task),
       peers: {
         send: (message) => {
