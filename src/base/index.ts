@@ -107,6 +107,7 @@ export * from "./topic.ts";
 export * from "./transactions.ts";
 export * from "./compaction/settings.ts";
 export {
+  allowsDeletion,
   checkNewTopicSettings,
   checkTopicSettings,
   DEFAULT_PARTITIONS,

@@ -18,7 +18,7 @@ export interface TopicRetentionRule {
 }
 
 /** As in Kafka, retention applies only if `cleanup.policy` includes `delete`, which is the default. */
-function allowsDeletion(settings: TopicSettings): boolean {
+export function allowsDeletion(settings: TopicSettings): boolean {
   return settingOf(settings, "cleanup.policy").includes("delete");
 }
 

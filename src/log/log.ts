@@ -141,7 +141,7 @@ export class Log implements AsyncDisposable {
       ...parts,
       options,
       hold,
-      erased: new ErasedSegments({ ...parts, topicReader: this.#topicReader }),
+      erased: new ErasedSegments({ ...parts, topicReader: this.#topicReader, log: this }),
       endSegment: () => this.#appender.endSegment(),
       repairLock: this.#repairLock,
       space: this.#space,

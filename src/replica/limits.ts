@@ -105,6 +105,8 @@ export const totalRemovalsMax = 2_500;
 export const deletedRangesLoggedMax = 12;
 /** The share of that limit up to which the state of consumer groups is written again, to free old segments. */
 export const rewrittenGroupsShareMax = 0.5;
+/** The same for all compacted topics together. */
+export const relocatedShareMax = 0.25;
 
 /** The times that one transaction can commit offsets. Each is a record of the entry that ends it. */
 export const transactionOffsetEntriesMax = 10_000;

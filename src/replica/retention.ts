@@ -7,6 +7,7 @@ import type { ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
 import type { TotalRetentionOptions } from "./options.ts";
 import { TotalRetention } from "./total-retention.ts";
+import type { TotalRetentionDeps } from "./total-retention.ts";
 
 /** How much of `default` is kept; 0 disables a limit. */
 export interface RetentionRule {
@@ -14,14 +15,11 @@ export interface RetentionRule {
   readonly retentionMs: number;
 }
 
-export interface RetentionDeps {
-  readonly log: ReplicaLog;
-  readonly appends: Appends;
+export interface RetentionDeps extends TotalRetentionDeps {
   /** Continues to delete segments that an earlier log start left. */
   readonly trimMore: () => void;
   readonly total: TotalRetentionOptions | undefined;
   readonly clock: Clock;
-  readonly observer: Observer;
 }
 
 /**
@@ -33,6 +31,7 @@ export class Retention {
   readonly #appends: Appends;
   readonly #trimMore: () => void;
   readonly #total: TotalRetention | undefined;
+  readonly #isCompacting: RetentionDeps["isCompacting"];
   readonly #clock: Clock;
   readonly #observer: Observer;
   #cancel: (() => void) | undefined;
@@ -43,6 +42,7 @@ export class Retention {
     this.#trimMore = deps.trimMore;
     const { total } = deps;
     if (total !== undefined && total.bytesMax > 0) this.#total = new TotalRetention(deps, total);
+    this.#isCompacting = deps.isCompacting;
     this.#clock = deps.clock;
     this.#observer = deps.observer;
   }
@@ -95,12 +95,18 @@ export class Retention {
     if (this.#log.committedTopics.table.size === 0) return;
     const removals = await this.#log.planTopicRemovals(this.#clock.now());
     if (!this.#appends.isLeading) return;
-    await this.#remove(removals);
+    await this.#removeOutsideRounds(removals);
     const mayContinue = (): boolean => this.#cancel !== undefined && this.#appends.isLeading;
-    await this.#remove(await this.#log.planBatchRemovals(this.#clock.now(), mayContinue));
+    const inSegments = await this.#log.planBatchRemovals(this.#clock.now(), mayContinue);
+    await this.#removeOutsideRounds(inSegments);
     for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {
       await this.#appends.changeTopic({ kind: "delete", name, ifEmptyId: id });
     }
+  }
+
+  /** A removal cancels a round, so with steady removals no round would ever end. They wait for it. */
+  #removeOutsideRounds(removals: readonly Removal[]): Promise<void> {
+    return this.#remove(removals.filter((removal) => this.#isCompacting?.(removal) !== true));
   }
 
   async #remove(removals: readonly Removal[]): Promise<void> {

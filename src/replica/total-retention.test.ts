@@ -5,7 +5,8 @@ import { TotalRetention } from "./total-retention.ts";
 import type { TotalRetentionDeps } from "./total-retention.ts";
 
 test("a failed rewrite of the groups is repeated until it succeeds", async () => {
-  const cut = { index: 7, offset: 0, appendedAt: 0, removals: [], internalTopics: ["state"] };
+  const lists = { removals: [], internalTopics: ["state"], compacted: [] };
+  const cut = { index: 7, offset: 0, appendedAt: 0, ...lists };
   const logStart = { index: 0, offset: 0 };
   const log = {
     planTotalCut: ({ cutIndex }: { cutIndex: number }) =>

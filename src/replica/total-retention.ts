@@ -1,7 +1,7 @@
 import { DEFAULT_TOPIC, withFields } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { encodeRemovals } from "../log/index.ts";
-import type { LogStart, Removal, TotalCut } from "../log/index.ts";
+import type { LogStart, Partition, PartitionId, Removal, TotalCut } from "../log/index.ts";
 import type { Appends } from "./appends/appends.ts";
 import type { ReplicaLog } from "./dependencies.ts";
 import * as limits from "./limits.ts";
@@ -11,6 +11,10 @@ export interface TotalRetentionDeps {
   readonly log: ReplicaLog;
   readonly appends: Appends;
   readonly observer: Observer;
+  /** Whether a round of compaction is running on a partition. */
+  readonly isCompacting?: ((partition: PartitionId) => boolean) | undefined;
+  /** Asks for a round of compaction, which writes the records of a partition to the end of the log. */
+  readonly relocate?: ((partition: PartitionId) => void) | undefined;
 }
 
 /** The records of a partition from `from` up to but not including `to`. */
@@ -23,7 +27,8 @@ interface Deleted {
 
 /**
  * Keeps the log below a size by deleting the oldest records of all topics, whatever their own
- * retention is. It appends only removals and log starts, which every replica with topics can apply.
+ * retention is. Only topics that are compacted and have no `delete` in their policy lose none.
+ * It appends only removals and log starts, which every replica with topics can apply.
  * Topics and producers are in the state before each segment, so they outlast their entries.
  */
 export class TotalRetention {
@@ -71,6 +76,7 @@ export class TotalRetention {
       for (const topic of cut.internalTopics) {
         if (this.#isSmall(topic) && !(await this.#options.rewriteGroups(topic))) isComplete = false;
       }
+      this.#relocate(cut.compacted);
       await log.findTopicFront();
       const from = log.control.logStart.offset;
       await this.#startAt(cut);
@@ -87,6 +93,21 @@ export class TotalRetention {
     if (found === undefined || removal.offset <= found.lowestOffset) return [];
     const { topic, partition, lowestOffset: from } = found;
     return [{ topic: topic.name, partition, from, to: removal.offset }];
+  }
+
+  /**
+   * Frees the old segments that compacted topics keep. If all of them together are large, each move
+   * would cause the next cut. They stay then, and `Reclaim` shrinks their segments.
+   */
+  #relocate(partitions: readonly Partition[]): void {
+    if (partitions.length === 0) return;
+    const { log, isCompacting, relocate } = this.#deps;
+    const all = new Set(partitions);
+    for (const { origin } of log.committedTopics.table.copies) all.add(origin);
+    let bytes = 0;
+    for (const { sizeBytes } of all) bytes += sizeBytes;
+    if (bytes > this.#options.bytesMax * limits.relocatedShareMax) return;
+    for (const partition of partitions) if (isCompacting?.(partition) !== true) relocate?.(partition);
   }
 
   /** Each copy of a larger state would cause the next cut, until no other record is left. */

@@ -20,7 +20,7 @@ import * as limits from "./limits.ts";
 import { PackBuilder } from "./pack.ts";
 import type { Pack } from "./pack.ts";
 import type { Row } from "./row.ts";
-import { readObject, readSide } from "./stored.ts";
+import { readCopiedRanges, readObject, readSide } from "./stored.ts";
 import type { ReadableStore } from "./stored.ts";
 
 export interface StateOptions extends CallOptions {
@@ -67,10 +67,46 @@ export function erasureTable(erasures: Iterable<KnownErasure>): Erasures {
 }
 
 /**
- * The packs that can have records of these erasures, in order, each with those erasures. It is one
- * binary search for all of them, over the offsets before each pack, and reads no entries.
+ * The packs that can have records of these erasures, in order, each with those erasures. It reads no
+ * entries.
  */
 export async function packsWithErased(
+  store: ReadableStore,
+  packs: readonly Row[],
+  erasures: readonly KnownErasure[],
+  options: CallOptions = {},
+): Promise<Map<Row, readonly KnownErasure[]>> {
+  const originals = await packsWithOriginals(store, packs, erasures, options);
+  const found = new Map<Row, readonly KnownErasure[]>();
+  for (const row of packs) {
+    const copied = await erasuresInCopies(store, row, erasures, options);
+    const all = new Set([...(originals.get(row) ?? []), ...copied]);
+    if (all.size > 0) found.set(row, [...all]);
+  }
+  return found;
+}
+
+/** The erasures whose records compaction may have copied into a pack. */
+async function erasuresInCopies(
+  store: ReadableStore,
+  row: Row,
+  erasures: readonly KnownErasure[],
+  options: CallOptions,
+): Promise<readonly KnownErasure[]> {
+  if (row.sectionBytes.copies === 0) return [];
+  // Copies after an erasure do not get its content.
+  const sought = erasures.filter(
+    ({ topicId, index }) =>
+      topicId !== DEFAULT_TOPIC_ID && topicId < row.after.index && index > row.before.index,
+  );
+  if (sought.length === 0) return [];
+  const copied = await readCopiedRanges(store, row, options).catch(unlessDamaged);
+  if (copied === undefined) return sought;
+  return sought.filter((erasure) => copied.overlaps(erasure, erasure));
+}
+
+/** One binary search for all erasures, over the offsets before each pack. */
+async function packsWithOriginals(
   store: ReadableStore,
   packs: readonly Row[],
   erasures: readonly KnownErasure[],
@@ -131,9 +167,13 @@ async function reliableTopicsBefore(
     const topics = topicsIn((await readSide(store, row, options)).state);
     return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
   } catch (error) {
-    if (error instanceof ProglogError && error.code === "DATA_LOSS") return undefined;
-    throw error;
+    return unlessDamaged(error);
   }
+}
+
+function unlessDamaged(error: unknown): undefined {
+  if (error instanceof ProglogError && error.code === "DATA_LOSS") return undefined;
+  throw error;
 }
 
 /**

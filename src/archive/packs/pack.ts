@@ -20,10 +20,12 @@ import {
   erasuresIn,
   Indexes,
   logWire,
+  offsetsOf,
   partsIn,
 } from "../../log/index.ts";
 import type { Cursor, Frames, KnownErasure, PrefixMarker } from "../../log/index.ts";
 import type { ObjectBody } from "../stores/object-store.ts";
+import { CopiedRanges } from "./copied-ranges.ts";
 import * as limits from "./limits.ts";
 import { encodeRow, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
@@ -58,6 +60,7 @@ type Chunks = ObjectBody["chunks"];
 /** Collects what a row says about entries. */
 export class EntryFacts {
   readonly erasures: Erasures = new Erasures();
+  readonly copied: CopiedRanges = new CopiedRanges();
   after: Cursor;
   logStart = 0;
   featureLevel = 0;
@@ -79,7 +82,10 @@ export class EntryFacts {
 
   #note(entry: Entry): void {
     const { type, payload, index } = entry;
-    for (const { batch } of partsIn(entry)) this.#noteBatch(batch);
+    for (const { batch, origin } of partsIn(entry)) {
+      this.#noteBatch(batch);
+      if (origin !== undefined) this.copied.add(origin, offsetsOf(batch));
+    }
     if (type === ENTRY_TYPE.records) {
       this.defaultBytes += formerBatchBytes(payload);
       this.#noteBatch(payload);
@@ -139,7 +145,8 @@ export class PackBuilder {
     const index = this.#indexes.offsets.encode(logBytes);
     const time = this.#indexes.times.encode(logBytes);
     const parts = await this.#encodeParts(logBytes);
-    for (const section of [index, time, parts]) await this.#hashInSteps(section);
+    const copies = entries.copied.encode();
+    for (const section of [index, time, parts, copies]) await this.#hashInSteps(section);
     const facts: RowFacts = {
       ...countsOf(entries),
       kind: "pack",
@@ -154,6 +161,7 @@ export class PackBuilder {
         index: index.length,
         time: time.length,
         parts: parts.length,
+        copies: copies.length,
       },
       sha256: new Uint8Array(this.#sha256.digest()),
     };
@@ -161,7 +169,7 @@ export class PackBuilder {
     async function* sections(): AsyncGenerator<Uint8Array> {
       yield* inSteps(side);
       yield* frames();
-      for (const section of [index, time, parts]) yield* inSteps(section);
+      for (const section of [index, time, parts, copies]) yield* inSteps(section);
     }
     return prepared(facts, erased, sections, this.#md5);
   }
@@ -203,7 +211,7 @@ export function tailObject(
     logStartAfter: entries.logStart,
     needs,
     featureLevel,
-    sectionBytes: { side: 0, log: entries.logBytes, index: 0, time: 0, parts: 0 },
+    sectionBytes: { side: 0, log: entries.logBytes, index: 0, time: 0, parts: 0, copies: 0 },
     sha256: new Uint8Array(SHA256_BYTES),
   };
   return prepared(facts, { erasures: entries.erasures.all, earlierErasures: [] }, () => chunks);

@@ -4,7 +4,7 @@ import { checkFeatureLevel } from "../../log/index.ts";
 import type { Cursor } from "../../log/index.ts";
 
 /** The parts of an object before its row, in their order. A tail object has only `log`. */
-export const SECTIONS = ["side", "log", "index", "time", "parts"] as const;
+export const SECTIONS = ["side", "log", "index", "time", "parts", "copies"] as const;
 export type Section = (typeof SECTIONS)[number];
 
 /** What a row says about the content of its object. */
@@ -51,6 +51,8 @@ export const TAIL_PREFIX = "tail/";
 const MAGIC = 0x52414c50; // "PLAR"
 const VERSION = 1;
 const KINDS = ["pack", "tail"] as const;
+/** The size of `copies` is in the three bytes after the kind. The other sizes follow each other. */
+const COPIES_FACTOR = 256;
 const AT = {
   version: 4,
   kind: 8,
@@ -111,7 +113,7 @@ export function encodeRow(row: Row): Uint8Array {
   const bytes = new Uint8Array(ROW_BYTES);
   putU32(bytes, 0, MAGIC);
   putU32(bytes, AT.version, VERSION);
-  putU32(bytes, AT.kind, KINDS.indexOf(row.kind));
+  putU32(bytes, AT.kind, KINDS.indexOf(row.kind) + row.sectionBytes.copies * COPIES_FACTOR);
   putU32(bytes, AT.featureLevel, row.featureLevel);
   putU64(bytes, AT.epoch, row.epoch);
   putU64(bytes, AT.serial, row.serial);
@@ -123,7 +125,7 @@ export function encodeRow(row: Row): Uint8Array {
   putU32(bytes, AT.erasureCount, row.erasureCount);
   putU32(bytes, AT.batchBytes, row.batchBytes);
   putU64(bytes, AT.defaultBytes, row.defaultBytes);
-  for (const [at, section] of SECTIONS.entries())
+  for (const [at, section] of SECTIONS.slice(0, -1).entries())
     putU32(bytes, AT.sections + 4 * at, row.sectionBytes[section]);
   bytes.set(row.sha256, AT.sha256);
   putU32(bytes, AT.checksum, crc32(bytes.subarray(0, AT.checksum)));
@@ -135,9 +137,9 @@ export function decodeRow(bytes: Uint8Array): Row | undefined {
   if (bytes.length !== ROW_BYTES || getU32(bytes, 0) !== MAGIC) return undefined;
   if (getU32(bytes, AT.checksum) !== crc32(bytes.subarray(0, AT.checksum))) return undefined;
   const version = getU32(bytes, AT.version);
-  const kind = KINDS[getU32(bytes, AT.kind)];
+  const kind = KINDS[bytes[AT.kind] as number];
   if (version !== VERSION || kind === undefined) {
-    const message = `an object of the archive has version ${version} and kind ${getU32(bytes, AT.kind)}, which this version of proglog does not support: use a newer one`;
+    const message = `an object of the archive has version ${version} and kind ${bytes[AT.kind] as number}, which this version of proglog does not support: use a newer one`;
     throw new ProglogError("UNSUPPORTED_FORMAT", message);
   }
   const featureLevel = getU32(bytes, AT.featureLevel);
@@ -163,6 +165,7 @@ export function decodeRow(bytes: Uint8Array): Row | undefined {
       index: sizeOf("index"),
       time: sizeOf("time"),
       parts: sizeOf("parts"),
+      copies: Math.floor(getU32(bytes, AT.kind) / COPIES_FACTOR),
     },
     sha256: new Uint8Array(bytes.subarray(AT.sha256, AT.sha256 + SHA256_BYTES)),
   };

@@ -8,6 +8,7 @@ import type { Frames, KnownErasure, PrefixMarker } from "../../log/index.ts";
 import type { CallOptions, GetOptions, ListedObject, ObjectStore } from "../stores/object-store.ts";
 import { throwIfAborted } from "../stores/retry.ts";
 import { ChunkReader } from "./chunk-reader.ts";
+import { CopiedRanges } from "./copied-ranges.ts";
 import * as limits from "./limits.ts";
 import { EntryFacts, inSteps } from "./pack.ts";
 import {
@@ -108,6 +109,15 @@ function sideOf(store: ReadableStore, row: Row, bytes: Uint8Array): PrefixMarker
   throw damagedObject(store, keyOf(row), "the state before its entries is invalid");
 }
 
+/** The section `copies` of a pack that has one, with one request; undefined if it is damaged. */
+export async function readCopiedRanges(
+  store: ReadableStore,
+  row: Row,
+  options: CallOptions = {},
+): Promise<CopiedRanges | undefined> {
+  return CopiedRanges.decode(await readSection(store, row, "copies", options));
+}
+
 export interface ObjectVisitor {
   /** Called first, for a pack. */
   readonly side?: ((side: PrefixMarker) => Promise<void> | void) | undefined;
@@ -123,7 +133,7 @@ export async function readObject(
   { signal }: CallOptions = {},
 ): Promise<void> {
   const damaged = (why: string): ProglogError => damagedObject(store, keyOf(row), why);
-  const { side, log, index, time, parts } = row.sectionBytes;
+  const { side, log, index, time, parts, copies } = row.sectionBytes;
   const hash = row.kind === "pack" ? createHash("sha256") : undefined;
   const reader = await open(store, listed(row), { signal });
   try {
@@ -142,7 +152,7 @@ export async function readObject(
     }
     if (!isSameCursor(decoder.end() ?? row.before, row.after))
       throw damaged("its entries do not end where its row says");
-    for await (const piece of reader.pieces(index + time + parts)) hash?.update(piece);
+    for await (const piece of reader.pieces(index + time + parts + copies)) hash?.update(piece);
     if (!equalBytes(await reader.bytes(ROW_BYTES), encodeRow(row)))
       throw damaged("its row is not that of the catalog");
     if (hash?.digest().equals(row.sha256) === false) throw damaged("its SHA-256 is wrong");

@@ -16,7 +16,7 @@ import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import { TOPIC_ROWS } from "../topics/topic-table.ts";
-import type { Partition, Topic, TopicRow } from "../topics/topic-table.ts";
+import type { Partition, TopicRow } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
 
 /** Topics or partitions that are looked at in one turn of the event loop. */
@@ -42,7 +42,7 @@ interface Passed {
   readonly bytes: number;
 }
 
-/** What earlier passes have read about a partition. It holds while its lowest offset is the same. */
+/** What earlier passes have read about a partition or a copy, while its own lowest offset is the same. */
 interface Front {
   readonly lowestOffset: number;
   /** The batches at the start whose times are too early to be trusted: their end, and their size. */
@@ -62,6 +62,8 @@ interface Rule extends TopicRetentionRule {
   readonly old: TimeRange;
   readonly slackMs: number;
   readonly slackBytes: number;
+  /** For a copy: the size of its origin's own batches, which follow it and count for the limit. */
+  readonly laterBytes: number;
 }
 
 const NEVER: TimeRange = { from: 0, to: -Infinity };
@@ -70,6 +72,9 @@ const NEVER: TimeRange = { from: 0, to: -Infinity };
  * Finds the batches of topics that are too old or too many, by reading partitions from their start.
  * A partition is read only if its oldest batch is unknown or overdue. A pass reads about
  * `limits.retentionReadBytesMax`, and the next one continues with the next partition.
+ *
+ * The copy of a compacted partition and its own batches are looked at separately. The copy is older,
+ * so it goes as a whole with the first own batch.
  */
 export class BatchRetention {
   readonly #segments: SegmentList;
@@ -89,7 +94,7 @@ export class BatchRetention {
   async planRemovals({ olderThan, mayContinue }: BatchRetentionPass): Promise<Removal[]> {
     const leftBytes = limits.retentionReadBytesMax;
     const pass: Pass = { olderThan, mayContinue, leftBytes, states: new Map() };
-    const planned: { removal: Removal; topic: Topic; settings: TopicSettings }[] = [];
+    const planned: { removal: Removal; isCurrent: () => boolean }[] = [];
     const resumeAfter = this.#resumeAfter;
     this.#resumeAfter = DEFAULT_PARTITION;
     this.#passes += 1;
@@ -102,22 +107,25 @@ export class BatchRetention {
       for (const partition of topic.partitions) {
         if (++looks % LOOKS_PER_TURN === 0) await nextTurn();
         if (comparePartitions(partition, resumeAfter) <= 0) continue;
-        if (!this.#isDue(partition, rule)) continue;
-        const removal = await this.#plan(partition, rule, pass);
-        if (removal !== undefined) planned.push({ removal, topic, settings });
+        const isDue = this.#isDue(partition, rule);
+        const { copy } = partition;
+        if (!isDue && copy === undefined) continue;
+        const removal =
+          (isDue ? await this.#plan(partition, rule, pass) : undefined) ??
+          (await this.#planInCopy(partition, rule, pass));
+        const isCurrent = (): boolean => topic.settings === settings && partition.copy === copy;
+        if (removal !== undefined) planned.push({ removal, isCurrent });
         if (canRead(pass)) continue;
         this.#resumeAfter = { topicId: topic.id, partition: partition.partition };
         break topics;
       }
     }
-    // An operator may have raised a limit during the reads.
-    return planned
-      .filter((each) => each.topic.settings === each.settings)
-      .map((each) => each.removal);
+    // An operator may have raised a limit during the reads, or a round may have shrunk a partition.
+    return planned.filter((each) => each.isCurrent()).map((each) => each.removal);
   }
 
   #frontOf(partition: Partition): Front {
-    const { lowestOffset } = partition;
+    const { ownLowestOffset: lowestOffset } = partition;
     const known = this.#fronts.get(partition);
     if (known?.lowestOffset === lowestOffset) return known;
     const front = { lowestOffset, removedBytes: lowestOffset === 0 ? 0 : undefined };
@@ -126,7 +134,7 @@ export class BatchRetention {
   }
 
   #isDue(partition: Partition, rule: Rule): boolean {
-    if (partition.lowestOffset === partition.stableOffset) return false;
+    if (partition.ownLowestOffset >= partition.stableOffset) return false;
     const front = this.#frontOf(partition);
     if (this.#passes < (front.pausedUntil ?? 0)) return false;
     if (isTooLarge(partition, front, rule)) return true;
@@ -147,6 +155,27 @@ export class BatchRetention {
     }
   }
 
+  async #planInCopy(origin: Partition, rule: Rule, pass: Pass): Promise<Removal | undefined> {
+    const { copy } = origin;
+    if (copy === undefined) return undefined;
+    const own = this.#frontOf(origin);
+    const ruleWith = (removedBytes: number): Rule => ({
+      ...rule,
+      laterBytes: origin.appendedBytes - removedBytes,
+    });
+    const estimated = ruleWith(own.removedBytes ?? origin.removedBytes);
+    if (!this.#isDue(copy, estimated)) return undefined;
+    const front = this.#frontOf(copy);
+    if (own.removedBytes === undefined && isTooLarge(copy, front, estimated)) {
+      await this.#countRemoved(origin, own, pass).catch((error: unknown) =>
+        this.#pause(front, error, pass),
+      );
+    }
+    // Own batches whose size is not known exactly do not count, so that too few records never stay.
+    const removal = await this.#plan(copy, ruleWith(own.removedBytes ?? origin.appendedBytes), pass);
+    return removal && { ...removal, topicId: origin.topicId, partition: origin.partition };
+  }
+
   /** Damage has its own reports, and must not stop the retention of other partitions. */
   #pause(front: Front, error: unknown, pass: Pass): void {
     if (!(error instanceof ProglogError)) throw error;
@@ -164,7 +193,7 @@ export class BatchRetention {
     rule: Rule,
     pass: Pass,
   ): Promise<Removal | undefined> {
-    const { old, retentionBytes } = rule;
+    const { old, retentionBytes, laterBytes } = rule;
     const { topicId, nextOffset, stableOffset, appendedBytes } = partition;
     const isExact = front.removedBytes !== undefined;
     const bytesBefore = front.removedBytes ?? partition.removedBytes;
@@ -174,7 +203,7 @@ export class BatchRetention {
     try {
       walk: for await (const batches of this.#read(partition, passed.offset, stableOffset, pass)) {
         for (const { appendedAt, formerBytes, to } of batches) {
-          const keptBytes = appendedBytes - bytesBefore - passed.bytes - formerBytes;
+          const keptBytes = appendedBytes + laterBytes - bytesBefore - passed.bytes - formerBytes;
           const isExcess = isExact && retentionBytes >= 0 && keptBytes >= retentionBytes;
           const goes = isExcess || (appendedAt >= old.from && appendedAt < old.to);
           if (!goes && appendedAt >= old.from) {
@@ -255,7 +284,7 @@ export class BatchRetention {
       let passedBytes = 0;
       const options = { maxBytes, limitOffset, onRead: (bytes: number) => (passedBytes += bytes) };
       const read = (): Promise<FoundBatch[]> => this.#reader.read(partition, next, options);
-      const batches = await readTwice(next, () => partition.lowestOffset, read);
+      const batches = await readTwice(next, () => partition.ownLowestOffset, read);
       const ownBytes = batches.reduce((sum, { batch }) => sum + batch.length, 0);
       pass.leftBytes -= Math.max(ownBytes, passedBytes, limits.retentionReadBytesMin);
       yield batches;
@@ -283,6 +312,7 @@ function ruleOf(settings: TopicSettings, { olderThan }: Pass): Rule | undefined 
     old: retentionMs < 0 ? NEVER : olderThan(retentionMs),
     slackMs: Math.min(slackMsOf(retentionMs), segmentOf("segment.ms")),
     slackBytes: Math.min(bytesShare, segmentOf("segment.bytes")),
+    laterBytes: 0,
   };
 }
 
@@ -293,7 +323,8 @@ function slackMsOf(retentionMs: number): number {
 /** Whether the excess is worth a read, and at least the oldest batch. */
 function isTooLarge(partition: Partition, front: Front, rule: Rule): boolean {
   if (rule.retentionBytes < 0) return false;
-  const bytes = partition.appendedBytes - (front.removedBytes ?? partition.removedBytes);
+  const removedBytes = front.removedBytes ?? partition.removedBytes;
+  const bytes = partition.appendedBytes - removedBytes + rule.laterBytes;
   return bytes - rule.retentionBytes >= Math.max(rule.slackBytes, front.first?.formerBytes ?? 1);
 }
 

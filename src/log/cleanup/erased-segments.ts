@@ -1,9 +1,11 @@
 import {
   batchBaseOffset,
   batchEndOffset,
+  COMPACTION_LEVEL,
   DEFAULT_TOPIC_ID,
   ProglogError,
 } from "../../base/index.ts";
+import type { Control } from "../format/control-entries.ts";
 import { eraseRecords } from "../format/erased-batch.ts";
 import type { Reader } from "../read/reader.ts";
 import type { TopicReader } from "../read/topic-reader.ts";
@@ -11,6 +13,7 @@ import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
+import { ErasedCopies } from "./erased-copies.ts";
 
 /** The size of one read while erased records are looked for. */
 const READ_BYTES = 256 * 1024;
@@ -22,6 +25,7 @@ export interface ErasedSegmentsDeps {
   readonly committed: CommittedTopics;
   readonly reader: Reader;
   readonly topicReader: TopicReader;
+  readonly log: { readonly control: Control };
 }
 
 /** One search through all ranges of erased records. */
@@ -32,6 +36,8 @@ class Round {
   readonly unfinished = new Set<KnownErasure>();
   /** Segments that could not be rewritten. */
   readonly failed = new Set<Segment>();
+  /** It comes first. Erasures that are committed meanwhile stay pending until the next round. */
+  copies: ErasedCopies | undefined;
 
   offsetOf(erasure: KnownErasure): number {
     return this.lookedTo.get(erasure) ?? erasure.from;
@@ -77,6 +83,7 @@ export class ErasedSegments {
   /** Whether this round has looked at everything. */
   get isRoundOver(): boolean {
     const round = this.#round;
+    if (round.copies?.isOver === false) return false;
     return this.#all.every((each) => this.#clean.has(each) || round.offsetOf(each) >= each.to);
   }
 
@@ -84,6 +91,16 @@ export class ErasedSegments {
   async next(isTimeUp: () => boolean): Promise<Segment | undefined> {
     const round = this.#round;
     const clean = this.#clean;
+    const { segments, committed } = this.#deps;
+    const copies = (round.copies ??= new ErasedCopies(
+      segments,
+      committed.table,
+      this.#all.filter((each) => !clean.has(each) && this.#mayBeCopied(each)),
+    ));
+    while (!copies.isOver) {
+      const segment = await copies.look(round.failed);
+      if (segment !== undefined || isTimeUp()) return segment;
+    }
     for (const erasure of [...this.#all]) {
       if (clean.has(erasure)) continue;
       while (round.offsetOf(erasure) < erasure.to) {
@@ -91,9 +108,14 @@ export class ErasedSegments {
         if (segment !== undefined) return segment;
         if (isTimeUp()) return undefined;
       }
-      if (!round.unfinished.has(erasure)) clean.add(erasure);
+      const mayBeInCopy = this.#mayBeCopied(erasure) && !copies.isClean(erasure);
+      if (!round.unfinished.has(erasure) && !mayBeInCopy) clean.add(erasure);
     }
     return undefined;
+  }
+
+  #mayBeCopied({ topicId }: KnownErasure): boolean {
+    return topicId !== DEFAULT_TOPIC_ID && this.#deps.log.control.featureLevel >= COMPACTION_LEVEL;
   }
 
   get #all(): readonly KnownErasure[] {

@@ -20,8 +20,11 @@ export function isRemovedIn({ topics, lowestOffset }: Removed): IsRemoved {
   return (id, endOffset) => {
     if (id.topicId === DEFAULT_TOPIC_ID) return endOffset <= lowestOffset;
     const partition = topics.partition(id);
-    if (partition !== undefined) return endOffset <= partition.lowestOffset;
-    // Otherwise, the entry that created the topic may be damaged.
+    if (partition !== undefined) {
+      if (endOffset <= partition.lowestOffset) return true;
+      return endOffset <= partition.ownLowestOffset && "compacted";
+    }
+    // A deleted topic or a former copy, unless the entry that created it is damaged.
     return !topics.isIncomplete && topics.withId(id.topicId) === undefined;
   };
 }
@@ -53,7 +56,7 @@ export async function removedBytesIn(
   return Math.max(0, inDefault) * share + Math.max(0, mayGo - keptBytes);
 }
 
-/** The size of the batches between two states: of all present topics, and those not removed. */
+/** The size of the batches between two states: of all present topics and copies, and those not removed. */
 export async function topicBytesBetween(
   before: TopicRows,
   after: TopicRows,
@@ -72,8 +75,13 @@ export async function topicBytesBetween(
     const found = former < before.count ? before.at(former) : undefined;
     const isSame = found !== undefined && comparePartitions(found, id) === 0;
     const bytes = appendedBytes - (isSame ? found.appendedBytes : 0);
-    const share = shareBelow(partition.lowestOffset, isSame ? found.nextOffset : 0, nextOffset);
     knownBytes += bytes;
+    // The offsets of a copy have large gaps, so they say little about its bytes.
+    if (topics.copyWithId(id.topicId) !== undefined) {
+      keptBytes += Math.max(0, Math.min(bytes, appendedBytes - partition.removedBytes));
+      continue;
+    }
+    const share = shareBelow(partition.ownLowestOffset, isSame ? found.nextOffset : 0, nextOffset);
     keptBytes += bytes * (1 - share);
   }
   return { knownBytes, keptBytes };

@@ -24,8 +24,8 @@ export class TopicRetention {
   readonly #segments: SegmentList;
   readonly #committed: CommittedTopics;
   #front = 0;
-  /** A partition with records in the first segment that is needed. */
-  #holder: { readonly partition: Partition; readonly lowestOffset: number } | undefined;
+  /** A partition or a copy with records in the first segment that is needed. */
+  #holder: { readonly partition: Partition; readonly ownLowestOffset: number } | undefined;
   #looks = 0;
   /**
    * The state in which no partition had too many bytes. Removals end at a segment, so the search would
@@ -61,7 +61,7 @@ export class TopicRetention {
     const { table } = this.#committed;
     const holder = this.#holder;
     const holds = holder && table.partition(holder.partition);
-    if (table.size === 0 || (holds && holds.lowestOffset === holder.lowestOffset)) return;
+    if (table.size === 0 || (holds && holds.ownLowestOffset === holder.ownLowestOffset)) return;
     const all = this.#segments.all.filter(({ end }) => end.index > this.#front);
     for (const [at, segment] of all.slice(0, STATES_READ_MAX).entries()) {
       const next = all[at + 1];
@@ -72,7 +72,7 @@ export class TopicRetention {
       // The log may have been replaced meanwhile.
       if (!this.#segments.all.includes(next)) return;
       if (partition !== undefined) {
-        this.#holder = { partition, lowestOffset: partition.lowestOffset };
+        this.#holder = { partition, ownLowestOffset: partition.ownLowestOffset };
         this.#front = Math.max(this.#front, segment.firstIndex);
         return;
       }
@@ -80,7 +80,7 @@ export class TopicRetention {
     }
   }
 
-  /** A partition that had records at that point which are not removed. */
+  /** A partition or a copy that had records at that point which are neither removed nor compacted. */
   async #firstWithRecords(before: TopicRows): Promise<Partition | undefined> {
     const { table } = this.#committed;
     for (let row = 0; row < before.count; row++) {
@@ -88,7 +88,7 @@ export class TopicRetention {
       if (looked !== undefined) await looked;
       const { nextOffset, ...id } = before.at(row);
       const partition = table.partition(id);
-      if (partition !== undefined && nextOffset > partition.lowestOffset) return partition;
+      if (partition !== undefined && nextOffset > partition.ownLowestOffset) return partition;
     }
     return undefined;
   }
@@ -158,6 +158,8 @@ export class TopicRetention {
         }
         const row = states.get(segment)?.find(partition);
         if (row === undefined || row.nextOffset <= partition.lowestOffset) continue;
+        // The row knows nothing about the batches of a copy. `BatchRetention` reads them.
+        if (row.nextOffset < partition.ownLowestOffset) continue;
         // Readers could not get these records yet. The next pass looks again.
         if (row.nextOffset > partition.stableOffset) {
           isComplete = false;
@@ -176,15 +178,16 @@ export class TopicRetention {
     return removals;
   }
 
-  /** The removal of all records below `offset`. */
+  /** The removal of all records below `offset`. Inside the copy, its bytes are those of the copy. */
   async removalBefore(partition: Partition, offset: number): Promise<Removal> {
     const { topicId, partition: number } = partition;
-    let removedBytes = partition.removedBytes;
+    const stored = offset < partition.ownLowestOffset ? (partition.copy ?? partition) : partition;
+    let { removedBytes } = stored;
     for (const segment of this.#segments.all) {
-      const row = await segment.rowBefore(partition);
+      const row = await segment.rowBefore(stored);
       if (row === undefined) continue;
       if (row.nextOffset > offset) break;
-      removedBytes = Math.max(removedBytes, Math.min(row.appendedBytes, partition.appendedBytes));
+      removedBytes = Math.max(removedBytes, Math.min(row.appendedBytes, stored.appendedBytes));
     }
     return { topicId, partition: number, offset, removedBytes };
   }
@@ -229,7 +232,7 @@ async function lastWithBytesAfter(
   partition: Partition,
   bytes: number,
 ): Promise<number> {
-  if (partition.appendedBytes - partition.removedBytes <= bytes) return 0;
+  if (partition.ownBytes <= bytes) return 0;
   let low = 0;
   let high = all.length - 1;
   while (low < high) {

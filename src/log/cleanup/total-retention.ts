@@ -1,9 +1,11 @@
 /** The limit for the size of all topics together. They share the segments, so it removes whole ones. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { isInternalTopic } from "../../base/index.ts";
+import { allowsDeletion, compactionOf, isInternalTopic } from "../../base/index.ts";
+import type { TopicSettings } from "../../base/index.ts";
 import type { Removal } from "../format/topic-entry.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
+import type { Partition } from "../topics/topic-table.ts";
 import { dropCountMax } from "./retention.ts";
 
 /** Partitions that are looked at in one turn of the event loop. */
@@ -15,7 +17,7 @@ export interface TotalRule {
   readonly cutIndex: number;
 }
 
-/** The removal of all records before a segment, except those of consumer groups. */
+/** The removal of all records before a segment, except those of consumer groups and compacted topics. */
 export interface TotalCut {
   /** The first index of that segment, and its first offset of `default`. */
   readonly index: number;
@@ -26,6 +28,8 @@ export interface TotalCut {
   readonly removals: readonly Removal[] | undefined;
   /** The internal topics that have records before it, which keep their segments on the disk. */
   readonly internalTopics: readonly string[];
+  /** The same for the partitions of compacted topics without `delete` in their policy. */
+  readonly compacted: readonly Partition[];
 }
 
 /**
@@ -63,17 +67,35 @@ export async function planTotalCut(
   const { firstIndex: index, nextOffset: offset, appendedAt } = segment.head;
   const before = await segment.topicsBefore();
   if (before === undefined)
-    return { index, offset, appendedAt, removals: undefined, internalTopics: [] };
-  const removals: Removal[] = [];
+    return { index, offset, appendedAt, removals: undefined, internalTopics: [], compacted: [] };
+  const removals = new Map<Partition, Removal>();
+  const compacted = new Set<Partition>();
   const internalTopics: string[] = [];
   for (let at = 0; at < before.count; at++) {
     if (at % LOOKS_PER_TURN === LOOKS_PER_TURN - 1) await nextTurn();
     const row = before.at(at);
     const found = committed.table.partition(row);
-    if (found === undefined || row.nextOffset <= found.lowestOffset) continue;
-    const { topicId, partition, nextOffset, appendedBytes } = row;
-    if (isInternalTopic(found.topic)) internalTopics.push(found.topic.name);
-    else removals.push({ topicId, partition, offset: nextOffset, removedBytes: appendedBytes });
+    if (found === undefined || row.nextOffset <= found.ownLowestOffset) continue;
+    // Its offsets are also in the current copy or in own batches, which are older.
+    if (found === committed.table.unfinishedCopy) continue;
+    const origin = committed.table.copyWithId(row.topicId)?.origin ?? found;
+    const { topicId, partition } = origin;
+    const { nextOffset, appendedBytes: removedBytes } = row;
+    if (isInternalTopic(origin.topic)) internalTopics.push(origin.topic.name);
+    else if (keepsEveryKey(origin.topic.settings)) compacted.add(origin);
+    // The row of a copy is after that of its origin, whose removal includes the whole copy.
+    else if (!removals.has(origin))
+      removals.set(origin, { topicId, partition, offset: nextOffset, removedBytes });
   }
-  return { index, offset, appendedAt, removals, internalTopics };
+  const lists = { removals: [...removals.values()], internalTopics, compacted: [...compacted] };
+  return { index, offset, appendedAt, ...lists };
+}
+
+/**
+ * The oldest record of such a topic can be the present value of its key, so its age says nothing about
+ * its worth. Compaction limits the size instead.
+ */
+function keepsEveryKey(settings: TopicSettings): boolean {
+  const { state } = compactionOf(settings);
+  return (state === "enabled" || state === "invalid") && !allowsDeletion(settings);
 }
