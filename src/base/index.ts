@@ -101,6 +101,8 @@ export { located, readable, type ValueReader } from "./records/value.ts";
 export type * from "./server-status.ts";
 export * from "./servers.ts";
 export { largestShare, Shares } from "./shares.ts";
+export { checkTablePartition, openTable } from "./table/table.ts";
+export type * from "./table/types.ts";
 export { TableUsage } from "./table-usage.ts";
 export * from "./input/text.ts";
 export * from "./topic.ts";

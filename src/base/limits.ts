@@ -216,6 +216,16 @@ export const searchRecordsMax = 1_000;
 /** The interval of requests of a search that waits for new records. */
 export const searchFollowIntervalMs = 200;
 
+/** The memory of a client's table, unless the program states another limit. */
+export const tableBytesMax: number = 256 * MiB;
+/** The objects of one key in a table, without the bytes of its record. Measured in Node 20. */
+export const tableRowBytes = 640;
+/** The interval in which a table checks that it is complete. After a failure, it is the shorter one. */
+export const tableCheckMsMin = 1_000;
+export const tableCheckMsMax = 60_000;
+/** How often a table begins to load while retention overtakes it. */
+export const tableLoadAttemptsMax = 3;
+
 /** Pairs of a group and a topic in each of their gauges. Others have a smaller value. */
 export const groupLagSeriesMax: number = 200;
 

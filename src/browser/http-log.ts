@@ -1,5 +1,6 @@
 import {
   ALL_PARTITIONS,
+  checkTablePartition,
   checkTopicName,
   checkWholeTopic,
   type ClosableStream,
@@ -14,6 +15,7 @@ import {
 } from "../base/index.ts";
 import type {
   ClientPermissions,
+  DecodingTableOptions,
   GroupDetails,
   GroupPage,
   GroupSummary,
@@ -21,6 +23,8 @@ import type {
   ServerInfo,
   OpenTransactions,
   ServerStatus,
+  Table,
+  TableOptions,
   TopicInfo,
   TopicPartition,
   TopicReaders,
@@ -384,6 +388,18 @@ export class HttpLog {
   consumer(group: string, options: ConsumerOptions = {}): Consumer {
     checkWholeTopic(this.#selected);
     return openConsumer(this.#endpoint, this.#partition.topic, group, options);
+  }
+
+  /** Like `table()`, with the values that `decode` returns. */
+  table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
+  /**
+   * The last value of each key, in memory and up to date. It covers all partitions, so it rejects if one
+   * was selected. Resolves when it has all acknowledged records. A record with `value: null` deletes its key.
+   */
+  table(options?: TableOptions): Promise<Table>;
+  async table(options: TableOptions = {}): Promise<Table<unknown>> {
+    checkTablePartition(this.#selected);
+    return new WholeTopic(this.#endpoint, this.#partition.topic, false).table(options);
   }
 
   offsets(options: OffsetsOptions = {}): Promise<Offsets> {

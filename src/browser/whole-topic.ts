@@ -3,12 +3,21 @@ import {
   type ClosableStream,
   type Consumer,
   type ConsumerOptions,
+  type DecodingTableOptions,
+  DEFAULT_TOPIC,
   limits,
+  openTable,
   ProglogError,
   type SearchOptions,
+  systemClock,
+  type Table,
+  type TableOptions,
+  type TableSource,
+  tombstoneMsOf,
+  type TopicEnds,
 } from "../base/index.ts";
 import { openConsumer } from "./consumer.ts";
-import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
+import { bodyOf, type Endpoint, type SignalOptions, warn } from "./endpoint.ts";
 import { type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
 import {
   asObject,
@@ -21,6 +30,7 @@ import {
 import { type StreamOptions, streamOf } from "./record-stream.ts";
 import { Retries } from "./retries.ts";
 import { search, type SearchPages } from "./search.ts";
+import { describeTopic } from "./topic-admin.ts";
 
 /** Where a record was appended. */
 export interface PartitionAnswer {
@@ -98,6 +108,30 @@ export class WholeTopic {
     return openConsumer(this.#endpoint, this.#name, group, options);
   }
 
+  /** Like `table()`, with the values that `decode` returns. */
+  table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
+  /** The same as `HttpLog.table`. */
+  table(options?: TableOptions): Promise<Table>;
+  table(options: TableOptions = {}): Promise<Table<unknown>> {
+    const source: TableSource = {
+      topic: this.#name,
+      clock: systemClock,
+      warn,
+      ends: (signal) => this.#ends(signal),
+      records: (from, follow, signal) => this.#read({ from, follow, signal }, [], !follow),
+    };
+    return openTable(source, options);
+  }
+
+  async #ends(signal: AbortSignal): Promise<TopicEnds> {
+    const [{ partitions, topicEpoch }, topic] = await Promise.all([
+      this.#offsets({ signal }, true),
+      this.#name === DEFAULT_TOPIC ? undefined : describeTopic(this.#endpoint, this.#name, { signal }),
+    ]);
+    const ends = partitions.map(({ next }) => next);
+    return { ends, topicEpoch, tombstoneMs: tombstoneMsOf(topic) };
+  }
+
   /** Like `HttpLog.search`. The partitions are merged by the times of their records. */
   search(options: SearchOptions = {}): SearchPages {
     const target = { log: this.#name, partition: ALL_PARTITIONS } as const;
@@ -124,14 +158,15 @@ export class WholeTopic {
   async *#read(
     options: TopicRecordsOptions,
     position: number[],
+    isLinearizable = false,
   ): AsyncGenerator<ReadRecord, void, undefined> {
     const { follow = false, signal, limit = Infinity } = options;
-    const epoch = await this.#resolve(options, position);
+    const epoch = await this.#resolve(options, position, isLinearizable);
     const retries = new Retries(
       follow ? limits.followRetryAttemptsMax : this.#endpoint.attemptsMax,
     );
     // A stream that ends must not end early because it reaches a server that is behind.
-    let mustBeFresh = !follow && this.#endpoint.hasAppendedTo(this.#name);
+    let mustBeFresh = isLinearizable || (!follow && this.#endpoint.hasAppendedTo(this.#name));
     for (let left = limit; left > 0; mustBeFresh = !follow) {
       const beganMs = performance.now();
       const path =
@@ -174,6 +209,7 @@ export class WholeTopic {
   async #resolve(
     { from = "start", signal }: TopicRecordsOptions,
     position: number[],
+    isLinearizable: boolean,
   ): Promise<string> {
     const isList =
       Array.isArray(from) && from.every((one) => Number.isSafeInteger(one) && one >= 0);
@@ -182,7 +218,7 @@ export class WholeTopic {
       throw new ProglogError("INVALID_ARGUMENT", message);
     }
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
-    const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal });
+    const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal }, isLinearizable);
     if (isList) position.push(...(from as readonly number[]));
     for (const { lowest, next, stable = next, atTimestamp } of partitions.slice(position.length)) {
       if (isList || from === "start") position.push(lowest);
@@ -199,13 +235,10 @@ export class WholeTopic {
     return recordFromJson(json, { topic: this.#name, partition });
   }
 
-  #offsets({
-    timestampMs,
-    signal,
-  }: OffsetsOptions): Promise<{ readonly partitions: Offsets[]; readonly topicEpoch: number }> {
+  #offsets({ timestampMs, signal }: OffsetsOptions, isLinearizable = false): Promise<{ readonly partitions: Offsets[]; readonly topicEpoch: number }> {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
     // The server may be behind the page's own appends.
-    const fresh = this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
+    const fresh = isLinearizable || this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
     return this.#endpoint.get(
       `/v1/offsets?${this.#query}${time}${fresh}`,
       signal,

@@ -34,8 +34,8 @@
  * other servers of the cluster. It sends appends to the leader and reads to the followers, and
  * follows changes of the cluster. A plain gRPC channel can do the same with `proglog://host:port`.
  *
- * `topic.consumer(group)` is a worker whose progress the servers store (`base/consumer`). There are no
- * transactions.
+ * `topic.consumer(group)` is a worker whose progress the servers store (`base/consumer`), and
+ * `topic.table()` has the last value of each key (`base/table`). There are no transactions.
  */
 export type {
   ClusterMember,
@@ -50,12 +50,14 @@ export type {
 export { type ErrorCode, type ErrorDetails, ProglogError } from "../base/index.ts";
 export type {
   ClosableStream,
+  CompactionRound,
   Consumer,
   ConsumerCloseOptions,
   ConsumerErrorListener,
   ConsumerOptions,
   ConsumerOrder,
   ConsumerStart,
+  DecodingTableOptions,
   Delivery,
   GroupDetails,
   GroupKind,
@@ -65,6 +67,7 @@ export type {
   GroupPosition,
   GroupSummary,
   GroupTopic,
+  PartitionCompaction,
   PartitionInfo,
   ProducerRecord,
   RecordHeader,
@@ -76,6 +79,10 @@ export type {
   SearchField,
   SearchOptions,
   SearchPage,
+  Table,
+  TableListener,
+  TableOptions,
+  TableRecord,
   TopicInfo,
   TopicSettings,
 } from "../base/index.ts";

@@ -13,10 +13,13 @@ import {
   type ClosableStream,
   type Consumer,
   type ConsumerOptions,
+  type DecodingTableOptions,
   DEFAULT_TOPIC,
   type ProducerRecord,
   readError,
   type SearchOptions,
+  type Table,
+  type TableOptions,
   withFields,
 } from "../base/index.ts";
 import { checkSignal, onAbort } from "./abort.ts";
@@ -27,6 +30,7 @@ import type { BatchSource } from "./consume/read-batches.ts";
 import { PARTITION_RECORDS, type ReadRecord } from "./consume/read-record.ts";
 import { type MessageSource, RecordStream } from "./consume/record-stream.ts";
 import { search, type SearchPages } from "./consume/search.ts";
+import { tableOf } from "./consume/table.ts";
 import type {
   OffsetsOptions,
   ProduceAnswer,
@@ -190,6 +194,17 @@ export class Topic {
    */
   consumer(group: string, options: ConsumerOptions = {}): Consumer {
     return this.#calls.consumers.open(this.#target, group, options);
+  }
+
+  /** Like `table()`, with the values that `decode` returns. */
+  table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
+  /**
+   * The last value of each key, in memory and up to date. It covers all partitions, so it rejects if one
+   * was selected. Resolves when it has all acknowledged records. A record with `value: null` deletes its key.
+   */
+  table(options?: TableOptions): Promise<Table>;
+  table(options: TableOptions = {}): Promise<Table<unknown>> {
+    return tableOf(this.#calls, this.#target, options);
   }
 
   /** The log with JSON values, without validation. */

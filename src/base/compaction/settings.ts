@@ -112,6 +112,14 @@ export function storedSettings({
   return compaction === "enabled" ? withState(settings, true) : settings;
 }
 
+/** How long readers find the tombstones of a topic at least. `undefined` stands for `default`. */
+export function tombstoneMsOf(topic: TopicInfo | undefined): number {
+  // A topic that is no longer compacted can still lack tombstones.
+  if (topic?.partitions.some((each) => each.compaction !== undefined) !== true) return Infinity;
+  const { parse, fallback } = COMPACTION_SETTINGS["delete.retention.ms"];
+  return Number(parse(topic.settings["delete.retention.ms"] ?? "") ?? fallback);
+}
+
 /** For a new topic that gets the records of another: it is compacted only if the original is. */
 export function settingsOfCopy(original: TopicSettings): TopicSettings {
   const { state } = compactionOf(original);

@@ -3,17 +3,21 @@ import {
   ALL_PARTITIONS,
   type Consumer,
   type ConsumerOptions,
+  type DecodingTableOptions,
   partitionOfKey,
   type ProducerRecord,
   reading,
   type RecordInput,
   type SearchOptions,
+  type Table,
+  type TableOptions,
 } from "../../base/index.ts";
 import { checkAppend, invalid } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import { PartitionReader } from "../consume/partition-reader.ts";
 import { search, type SearchPages } from "../consume/search.ts";
+import { tableOf } from "../consume/table.ts";
 import { TopicStream } from "../consume/topic-stream.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
@@ -107,6 +111,14 @@ export class WholeTopic {
   /** The same as `Topic.consumer`. */
   consumer(group: string, options: ConsumerOptions = {}): Consumer {
     return this.#calls.consumers.open({ log: this.name }, group, options);
+  }
+
+  /** Like `table()`, with the values that `decode` returns. */
+  table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
+  /** The same as `Topic.table`. */
+  table(options?: TableOptions): Promise<Table>;
+  table(options: TableOptions = {}): Promise<Table<unknown>> {
+    return tableOf(this.#calls, { log: this.name }, options);
   }
 
   /** Like `Topic.offsets`, for each partition, in the order of their numbers. */

@@ -3,11 +3,14 @@ import {
   type ClosableStream,
   type Consumer,
   type ConsumerOptions,
+  type DecodingTableOptions,
   located,
   type ProducerRecord,
   ProglogError,
   readError,
   type RecordInput,
+  type Table,
+  type TableOptions,
   type TopicPartition,
   withFields,
 } from "../../base/index.ts";
@@ -29,6 +32,20 @@ export interface BytesLog {
   read(offset: number, options?: ReadOptions): Promise<ReadRecord>;
   records(options?: RecordsOptions): RecordStream;
   producer(options?: ProducerOptions): Producer;
+}
+
+/** What a typed log or topic needs for its table. */
+export interface TableOpener {
+  table<Value>(options: DecodingTableOptions<Value>): Promise<Table<Value>>;
+}
+
+export function typedTable<Output>(
+  topic: TableOpener,
+  codec: Codec<never, Output>,
+  options: TableOptions,
+): Promise<Table<Output>> {
+  const decode: DecodingTableOptions<Output>["decode"] = ({ value }) => codec.decode(value);
+  return topic.table(withFields(options, { decode }));
 }
 
 /** The other fields of a record: `key`, `headers` and `timestampMs`. */
@@ -62,11 +79,11 @@ export interface ValuesOptions extends RecordsOptions {
  * fail validation are returned as invalid, and reading continues.
  */
 export class TypedLog<Input, Output = Input> {
-  readonly #log: BytesLog & Consumable;
+  readonly #log: BytesLog & Consumable & TableOpener;
   readonly #codec: Codec<Input, Output>;
 
   /** @private Made by `Client.typed`. */
-  constructor(log: BytesLog & Consumable, codec: Codec<Input, Output>) {
+  constructor(log: BytesLog & Consumable & TableOpener, codec: Codec<Input, Output>) {
     this.#log = log;
     this.#codec = codec;
   }
@@ -79,6 +96,16 @@ export class TypedLog<Input, Output = Input> {
     const { key, headers, timestampMs, ...rest } = options;
     const bytes = await encode(this.#codec, value);
     return this.#log.produce(inBytes({ value: bytes, key, headers, timestampMs }), rest);
+  }
+
+  /** Appends a tombstone: a record with the key and no value. It deletes the key from tables. */
+  async delete(key: string | Uint8Array, options: ProduceOptions = {}): Promise<ProduceAnswer> {
+    return this.#log.produce(inBytes(tombstone(key)), options);
+  }
+
+  /** Like `Topic.table`. If the last value of a key is invalid, the key is absent, and `onError` gets the reason. */
+  table(options: TableOptions = {}): Promise<Table<Output>> {
+    return typedTable(this.#log, this.#codec, options);
   }
 
   /** Like `Client.producer`. */
@@ -108,6 +135,15 @@ export class TypedLog<Input, Output = Input> {
     const records = this.records(range);
     return closable(validOnes(records, onInvalid), () => records.return());
   }
+}
+
+/** Without a key, the record would delete nothing. */
+export function tombstone(key: unknown): ProducerRecord {
+  if (typeof key === "string" || ArrayBuffer.isView(key)) {
+    return { key: key as string | Uint8Array, value: null };
+  }
+  const message = `delete() needs a key as a string or bytes, not ${String(key)}`;
+  throw new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
 }
 
 export async function* decoded<Output>(
@@ -174,9 +210,18 @@ export class TypedProducer<Input, A extends Ack = Ack> implements AsyncDisposabl
     const bytes = encode(this.#codec, value);
     // `sent` reports the error. Without this handler, an early rejection would be unhandled.
     bytes.catch(() => undefined);
-    const sent = this.#tail.then(async () =>
+    return this.#inOrder(async () =>
       this.#producer.send({ value: await bytes, key, headers, timestampMs }, { signal }),
     );
+  }
+
+  /** Sends a tombstone for the key, in the order of the calls. */
+  delete(key: string | Uint8Array, { signal }: CallOptions = {}): Promise<Sent<A>> {
+    return this.#inOrder(() => this.#producer.send(tombstone(key), { signal }));
+  }
+
+  #inOrder(send: () => Promise<Sent<A>>): Promise<Sent<A>> {
+    const sent = this.#tail.then(send);
     this.#tail = sent.catch(() => undefined);
     return sent;
   }

@@ -4,6 +4,8 @@ import {
   type Consumer,
   type ConsumerOptions,
   type ProducerRecord,
+  type Table,
+  type TableOptions,
 } from "../../base/index.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { TopicStream } from "../consume/topic-stream.ts";
@@ -16,15 +18,18 @@ import {
   decoded,
   encode,
   type RecordMeta,
+  type TableOpener,
+  tombstone,
   TypedProducer,
   type TypedRecord,
+  typedTable,
   validOnes,
   type ValidRecord,
   type ValuesOptions,
 } from "./typed-log.ts";
 
 /** The `WholeTopic` below a typed one. */
-interface BytesTopic extends Consumable {
+interface BytesTopic extends Consumable, TableOpener {
   produce(record: ProducerRecord, options: CallOptions): Promise<TopicProduceAnswer>;
   producer(options: ProducerOptions): Producer<TopicAck>;
   records(options: TopicRecordsOptions): TopicStream;
@@ -50,6 +55,14 @@ export class TypedTopic<Input, Output = Input> {
     const { key, headers, timestampMs, ...rest } = options;
     const bytes = await encode(this.#codec, value);
     return this.#topic.produce({ value: bytes, key, headers, timestampMs }, rest);
+  }
+
+  async delete(key: string | Uint8Array, options: CallOptions = {}): Promise<TopicProduceAnswer> {
+    return this.#topic.produce(tombstone(key), options);
+  }
+
+  table(options: TableOptions = {}): Promise<Table<Output>> {
+    return typedTable(this.#topic, this.#codec, options);
   }
 
   producer(options: ProducerOptions = {}): TypedProducer<Input, TopicAck> {

@@ -1,0 +1,52 @@
+import type { RequestedTarget } from "../../api/index.ts";
+import {
+  checkTablePartition,
+  DEFAULT_TOPIC,
+  openTable,
+  systemClock,
+  type Table,
+  type TableOptions,
+  type TableSource,
+  tombstoneMsOf,
+  type TopicEnds,
+} from "../../base/index.ts";
+import type { Calls } from "../calls.ts";
+import { describeTopic } from "../topics/administration.ts";
+import { warn } from "../warnings.ts";
+import { PartitionReader } from "./partition-reader.ts";
+import { TopicStream } from "./topic-stream.ts";
+
+/** `Topic.table` over gRPC. */
+export async function tableOf<Value>(
+  calls: Calls,
+  { log, partition }: RequestedTarget,
+  options: TableOptions,
+): Promise<Table<Value>> {
+  checkTablePartition(partition);
+  const topic = log || DEFAULT_TOPIC;
+  const source: TableSource = {
+    topic,
+    clock: systemClock,
+    warn,
+    ends: (signal) => endsOf(calls, topic, signal),
+    records: (from, follow, signal) => {
+      const consistency = follow ? "stale" : "linearizable";
+      return new TopicStream(calls, topic, { from, follow, consistency, signal });
+    },
+  };
+  return openTable<Value>(source, options);
+}
+
+async function endsOf(calls: Calls, log: string, signal: AbortSignal): Promise<TopicEnds> {
+  const topic = log === DEFAULT_TOPIC ? undefined : await describeTopic(calls, log, { signal });
+  const offsets = await Promise.all(
+    Array.from({ length: topic?.partitions.length ?? 1 }, (_, partition) =>
+      new PartitionReader(calls, { log, partition }).offsetsOfOneServer({ signal }, true),
+    ),
+  );
+  return {
+    ends: offsets.map(({ next }) => next),
+    topicEpoch: offsets[0]?.topicEpoch,
+    tombstoneMs: tombstoneMsOf(topic),
+  };
+}
