@@ -122,7 +122,14 @@ export interface PartitionInfo {
   readonly compaction?: PartitionCompaction;
 }
 
+/** The records of a partition; without compaction, its offsets. */
+export function recordsIn({ lowest, next, compaction }: PartitionInfo): number {
+  return compaction?.records ?? next - lowest;
+}
+
 export interface PartitionCompaction {
+  /** The records that the partition has now, in part by an estimate. */
+  readonly records: number;
   /** The first offset that no round has covered. */
   readonly waitingFrom: number;
   /** The approximate size of the records from there on. */

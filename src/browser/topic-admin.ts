@@ -1,6 +1,7 @@
 /** Creates, changes, describes and deletes topics. */
 import {
   checkTopicName,
+  type PartitionCompaction,
   ProglogError,
   type TopicInfo,
   topicSettingNotices,
@@ -101,19 +102,23 @@ export async function topicPage(
 }
 
 export function topicFromJson(topic: Json): TopicInfo {
-  const { name, id, settings, partitions } = topic;
+  const { name, id, settings, compaction: state, partitions } = topic;
   if (!Array.isArray(partitions)) throw unreadable();
   return {
     name: String(name),
     id: String(id),
     settings: asObject(settings) as TopicInfo["settings"],
+    ...((state === "enabled" || state === "disabled") && { compaction: state }),
     partitions: partitions.map((each: unknown) => {
-      const { lowest, next, stable, size_bytes: sizeBytes } = asObject(each);
+      const { lowest, next, stable, size_bytes: sizeBytes, compaction } = asObject(each);
       return {
         lowest: Number(lowest),
         next: Number(next),
         ...(typeof stable === "number" && { stable }),
         sizeBytes: Number(sizeBytes),
+        ...(compaction !== undefined && {
+          compaction: answerOf(asObject(compaction), "records") as PartitionCompaction,
+        }),
       };
     }),
   };

@@ -1,5 +1,6 @@
-import { batchEndOffset, DEFAULT_TOPIC, readBatchHeader } from "../base/index.ts";
+import { batchEndOffset, batchHasGaps, DEFAULT_TOPIC, readBatchHeader } from "../base/index.ts";
 import type { Offsets, Topic } from "../client/index.ts";
+import { openBatch } from "../compression/index.ts";
 
 /**
  * The offset at which the last `count` records of a partition begin. Offsets can be gaps, so it reads backward, in
@@ -34,15 +35,24 @@ async function runsIn(
   signal: AbortSignal,
 ): Promise<{ from: number; to: number }[]> {
   const runs: { from: number; to: number }[] = [];
+  const add = (first: number, next: number): void => {
+    const run = { from: Math.max(from, first), to: Math.min(to, next) };
+    if (run.from >= run.to) return;
+    const last = runs.at(-1);
+    if (last?.to === run.from) last.to = run.to;
+    else runs.push(run);
+  };
   for await (const batches of log.batches({ from, limit: to - from, minOffset: to - 1, signal })) {
     for (const batch of batches) {
       const { baseOffset, recordCount } = readBatchHeader(batch);
       if (baseOffset >= to) return runs;
       if (recordCount === 0) continue;
-      const end = Math.min(to, batchEndOffset(batch));
-      const last = runs.at(-1);
-      if (last?.to === baseOffset) last.to = end;
-      else runs.push({ from: Math.max(from, baseOffset), to: end });
+      if (!batchHasGaps(batch)) {
+        add(baseOffset, batchEndOffset(batch));
+        continue;
+      }
+      const cursor = await openBatch(batch);
+      while (cursor.next()) add(cursor.offset, cursor.offset + 1);
     }
   }
   return runs;

@@ -13,6 +13,7 @@ import { tlsOf } from "./tls-options.ts";
 export interface OperatorOptions extends ClientOptions, CommonOptions, TopicChoice {
   readonly to?: string;
   readonly force?: boolean;
+  readonly compact?: boolean;
   readonly partitions?: number;
   readonly retention?: number;
   readonly retentionBytes?: number;

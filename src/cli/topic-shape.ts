@@ -5,6 +5,8 @@ import {
   isInternalTopic,
   hasAppendTimes,
   ProglogError,
+  settingsOfCopy,
+  storedSettings,
 } from "../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../base/index.ts";
 import type { Client, Topic } from "../client/index.ts";
@@ -21,8 +23,8 @@ export interface TopicShape {
 
 export const DEFAULT_SHAPE: TopicShape = { name: DEFAULT_TOPIC, partitions: 1, settings: {} };
 
-export function shapeOf({ name, partitions, settings }: TopicInfo): TopicShape {
-  return { name, partitions: partitions.length, settings };
+export function shapeOf(topic: TopicInfo): TopicShape {
+  return { name: topic.name, partitions: topic.partitions.length, settings: storedSettings(topic) };
 }
 
 /** The topic on a server; undefined if it does not exist, or if the client may not use it. */
@@ -116,11 +118,13 @@ export function noticeOfDefault(
   notice(context, `copying only the topic default, not ${namesInWords(names)}: ${remedy}`);
 }
 
-/** Without the misspelt settings that release 0.2.0 has stored. They have no effect, and a new topic rejects them. */
-export function creatable(
-  context: Context,
-  { name, partitions, settings }: TopicShape,
-): TopicShape {
+/**
+ * The topic for a copy. It is compacted only if the original is, and lacks the invalid settings that release 0.2.0 has
+ * stored, which a new topic rejects.
+ */
+export function creatable(context: Context, original: TopicShape): TopicShape {
+  const { name, partitions } = original;
+  const settings = settingsOfCopy(original.settings);
   const accepted = Object.entries(settings).filter(([key]) => {
     const others = Object.entries(settings).filter(([other]) => other !== key);
     try {
@@ -136,8 +140,9 @@ export function creatable(
 
 /** A copy does not change the settings of a topic that exists. */
 export function noticeOfSettings(context: Context, original: TopicShape, copy: TopicShape): void {
-  const names = new Set([...Object.keys(original.settings), ...Object.keys(copy.settings)]);
-  const others = [...names].filter((name) => original.settings[name] !== copy.settings[name]);
+  const [wanted, present] = [settingsOfCopy(original.settings), settingsOfCopy(copy.settings)];
+  const names = new Set([...Object.keys(wanted), ...Object.keys(present)]);
+  const others = [...names].filter((name) => wanted[name] !== present[name]);
   if (others.length === 0) return;
   const text = `the target ${copy.name} keeps its own settings, which differ from the original in ${others.sort().join(", ")}`;
   notice(context, text);

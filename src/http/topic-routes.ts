@@ -210,16 +210,18 @@ function readSettings(body: JsonObject): TopicSettings {
   return Object.fromEntries(settings);
 }
 
-function topicToJson({ name, id, settings, partitions }: TopicInfo): object {
+function topicToJson({ name, id, settings, compaction: state, partitions }: TopicInfo): object {
   return {
     name,
     id,
     settings,
-    partitions: partitions.map(({ lowest, next, stable, sizeBytes }) => ({
+    compaction: state,
+    partitions: partitions.map(({ lowest, next, stable, sizeBytes, compaction }) => ({
       lowest,
       next,
       stable,
       size_bytes: sizeBytes,
+      compaction: compaction && snakeCased(compaction),
     })),
   };
 }

@@ -273,12 +273,11 @@ class TopicTable<Value> implements Table<Value> {
 
   #follow(): { readonly stop: AbortController; readonly done: Promise<void> } {
     const stop = new AbortController();
-    const done = this.#read(this.#rows, true, stop.signal)
-      .catch((caught: unknown) => {
-        if (!stop.signal.aborted) this.#troubled(readError(caught));
-      })
-      .finally(() => (this.#follower = undefined));
-    return { stop, done };
+    const ended = (caught: unknown = new ProglogError("UNAVAILABLE", "the stream ended")): void => {
+      this.#follower = undefined;
+      if (!stop.signal.aborted) this.#troubled(readError(caught));
+    };
+    return { stop, done: this.#read(this.#rows, true, stop.signal).then(ended, ended) };
   }
 
   async #read(rows: Rows<Value>, follow: boolean, signal: AbortSignal): Promise<void> {

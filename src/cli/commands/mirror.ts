@@ -13,6 +13,7 @@ import {
 import type { ConnectionOptions, PartitionsChoice } from "../client-options.ts";
 import { Lag } from "../mirror/lag.ts";
 import { PartitionMirror, producerNameOf } from "../mirror/partition-mirror.ts";
+import { compactedIn } from "../mirror/resume.ts";
 import { TopicMirror } from "../mirror/topic-mirror.ts";
 import { counted } from "../output/counted.ts";
 import type { Context, Run } from "../run.ts";
@@ -119,7 +120,7 @@ async function mirrorPartition(
     if (found !== undefined) noticeOfAppendTimes(context, found);
   }
   const copy = new PartitionMirror(
-    { source, target, shift, shiftFlag: String },
+    { source, target, shift, shiftFlag: String, isCompacted: compactedIn(original, mirrored, topic) },
     options.name ?? producerNameOf({ topic, partition }),
   );
   await using lag = new Lag(terminal.progress(), async () => {

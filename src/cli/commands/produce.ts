@@ -30,6 +30,7 @@ interface ProduceOptions extends ClientOptions, PartitionsChoice {
   readonly create?: boolean;
   readonly compression?: Compression;
   readonly value?: readonly string[];
+  readonly delete?: readonly string[];
   readonly key?: string;
   readonly keySeparator?: string;
   readonly header?: readonly RecordHeader[];
@@ -59,6 +60,14 @@ export function define(command: Command, run: Run): void {
       "--value <text>",
       "value of a record; can be repeated",
       gather<string>((text) => text),
+    )
+    .addOption(
+      new Option(
+        "--delete <key>",
+        "append a tombstone, which deletes the key, to the partition of the key; can be repeated",
+      )
+        .argParser(gather<string>((text) => text))
+        .conflicts(["value", "key", "keySeparator"]),
     )
     .option("--create", "create the topic if it does not exist, with one partition")
     .option("-k, --key <text>", "key of all records that have no key of their own")
@@ -105,7 +114,9 @@ async function produce(context: Context, options: ProduceOptions): Promise<undef
   const acks = new Acks(context, () => failed.abort());
   const address = addressOf(context, options);
   await using client = connectTo(context, address, options);
-  const { topic, partition, create, compression } = options;
+  const { topic, create, compression } = options;
+  // In another partition than the values of its key, a tombstone would delete nothing.
+  const { partition = options.delete && topic !== undefined ? ALL_PARTITIONS : undefined } = options;
   const log =
     partition !== ALL_PARTITIONS
       ? topicOf(client, { topic, partition }, create)
@@ -153,6 +164,10 @@ async function* recordsOf(
 ): AsyncGenerator<RecordInput, void, undefined> {
   const { key, header: headers } = options;
   const common = { key: key === undefined ? undefined : Buffer.from(key), headers };
+  if (options.delete !== undefined) {
+    for (const each of options.delete) yield { key: Buffer.from(each), value: null, headers };
+    return;
+  }
   if (options.value !== undefined) {
     const readValue = readerOf(context, "value", options.keySeparator);
     for (const [at, value] of options.value.entries()) {

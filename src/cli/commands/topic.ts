@@ -1,14 +1,18 @@
 import { InvalidArgumentError } from "commander";
 import type { Command } from "commander";
 import {
+  COMPACTION_ENABLED,
+  compactionOf,
   DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
+  hasCompactPolicy,
   isInternalName,
   ProglogError,
   retentionOf,
+  storedSettings,
   topicSettingNotices,
 } from "../../base/index.ts";
-import type { TopicInfo, TopicSettings } from "../../client/index.ts";
+import type { TopicSettings } from "../../client/index.ts";
 import { addressOf, connectTo, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
 import {
   addOperatorCommand,
@@ -20,13 +24,12 @@ import type { OperatorOptions } from "../operator.ts";
 import { counted } from "../output/counted.ts";
 import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
+import { described, recordsOf, rowOf, TOPIC_HEADINGS } from "../output/topic-text.ts";
 import type { Context, Run } from "../run.ts";
-import { findTopic } from "../topic-shape.ts";
+import { currentTopic, findTopic } from "../topic-shape.ts";
 
 const NOTHING_TO_SET =
-  "there is nothing to change: give --partitions, --retention, --retention-bytes or --set";
-const HEADINGS = ["topic", "partitions", "records", "bytes", "retention"];
-const PARTITION_HEADINGS = ["partition", "lowest offset", "next offset", "records", "bytes"];
+  "there is nothing to change: give --partitions, --retention, --retention-bytes, --compact or --set";
 
 export function define(command: Command, run: Run): void {
   command.addHelpText(
@@ -51,7 +54,7 @@ export function define(command: Command, run: Run): void {
     const { signal, json, out } = context;
     await cluster.ask(
       "CreateTopic",
-      { name, partitions, settings: settingsOf(options) },
+      { name, partitions, settings: settingsOf(options, {}) },
       { signal },
     );
     for (const text of topicSettingNotices(options.set ?? {})) notice(context, text);
@@ -66,7 +69,7 @@ export function define(command: Command, run: Run): void {
     "change the settings of a topic, or give it more partitions",
     async (context, options, name) => {
       const { partitions = 0 } = options;
-      const settings = settingsOf(options);
+      const settings = settingsOf(options, await presentSettings(context, options, name));
       if (partitions === 0 && Object.keys(settings).length === 0) {
         throw new ProglogError("INVALID_ARGUMENT", NOTHING_TO_SET);
       }
@@ -123,13 +126,20 @@ export function define(command: Command, run: Run): void {
   add("list", "list the topics, except default", async (context, options, prefix) => {
     const { signal, json, out } = context;
     await using client = connectTo(context, addressOf(context, options), options);
-    const rows = [HEADINGS];
+    const rows = [TOPIC_HEADINGS];
+    let disabledCount = 0;
     for await (const topic of client.topics({ prefix, signal })) {
       if (json) out.json(topic);
       else rows.push(rowOf(topic));
+      if (compactionOf(storedSettings(topic)).state === "disabled") disabledCount += 1;
     }
     if (json) return;
     out.line(rows.length === 1 ? "there are no topics except default" : table(rows));
+    if (disabledCount > 0) {
+      out.line(
+        `compaction is not enabled for ${counted(disabledCount, "topic")}: proglog topic set NAME --compact starts it`,
+      );
+    }
     const { reclaimableBytes, reclaimedBytes, pendingErasures } = await client.reclaimStatus({
       signal,
     });
@@ -156,6 +166,7 @@ function addSettings(command: Command, partitions: string): void {
         "remove the oldest records of a partition that is larger than this, like 10GB; 0: no limit",
       ),
     )
+    .option("--compact", "remove each record that has a later one with the same key")
     .option(
       "--set <name=value>",
       "a setting with Kafka's name; can be repeated; an empty value removes it",
@@ -169,7 +180,36 @@ function pair(text: string, before: TopicSettings = {}): TopicSettings {
   return { ...before, [text.slice(0, at)]: text.slice(at + 1) };
 }
 
-function settingsOf({ retention, retentionBytes, set }: OperatorOptions): TopicSettings {
+/** Only `--compact` depends on them. Reading them needs another permission than changing them. */
+async function presentSettings(
+  context: Context,
+  options: OperatorOptions,
+  name: string,
+): Promise<TopicSettings> {
+  if (options.compact !== true || name === DEFAULT_TOPIC) return {};
+  await using client = connectTo(context, addressOf(context, options), options);
+  return (await currentTopic(client, name, context.signal)).settings;
+}
+
+function settingsOf(options: OperatorOptions, present: TopicSettings): TopicSettings {
+  const given = givenSettings(options);
+  if (options.compact !== true) return given;
+  const policy = given["cleanup.policy"];
+  if (policy !== undefined && !hasCompactPolicy(given)) {
+    const message = `--compact contradicts cleanup.policy=${policy}: leave one of them out`;
+    throw new ProglogError("INVALID_ARGUMENT", message);
+  }
+  // A leader of release 0.2.0 would not add it.
+  const enabled = { [COMPACTION_ENABLED]: "true" };
+  const hasLimit = (settings: TopicSettings): boolean =>
+    Object.values(retentionOf(settings)).some((limit) => limit >= 0);
+  if (hasCompactPolicy(present) && !hasLimit(given)) return { ...enabled, ...given };
+  // With `compact` alone, retention would have no effect.
+  const deletes = hasLimit(given) || hasLimit({ ...present, ...given });
+  return { "cleanup.policy": deletes ? "compact,delete" : "compact", ...enabled, ...given };
+}
+
+function givenSettings({ retention, retentionBytes, set }: OperatorOptions): TopicSettings {
   return {
     ...(retention !== undefined && { "retention.ms": limitOf(retention) }),
     ...(retentionBytes !== undefined && { "retention.bytes": limitOf(retentionBytes) }),
@@ -180,40 +220,4 @@ function settingsOf({ retention, retentionBytes, set }: OperatorOptions): TopicS
 /** The flags have 0 for no limit, and the settings -1. */
 function limitOf(value: number): string {
   return value === 0 ? "-1" : String(value);
-}
-
-function recordsOf({ partitions }: TopicInfo): number {
-  return partitions.reduce((sum, { lowest, next }) => sum + next - lowest, 0);
-}
-
-function bytesOf({ partitions }: TopicInfo): number {
-  return partitions.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-}
-
-function retentionInWords({ settings }: TopicInfo): string {
-  const { retentionMs, retentionBytes } = retentionOf(settings);
-  const age = retentionMs < 0 ? "" : `${retentionMs} ms`;
-  const size = retentionBytes < 0 ? "" : `${retentionBytes} bytes`;
-  return [age, size].filter((part) => part !== "").join(", ") || "for ever";
-}
-
-function rowOf(topic: TopicInfo): string[] {
-  const numbers = [topic.partitions.length, recordsOf(topic), bytesOf(topic)];
-  return [topic.name, ...numbers.map(String), retentionInWords(topic)];
-}
-
-function described(topic: TopicInfo): string {
-  const { name, partitions, settings } = topic;
-  const size = `${counted(recordsOf(topic), "record")}, ${counted(bytesOf(topic), "byte")}`;
-  const rows = partitions.map(({ lowest, next, sizeBytes }, partition) =>
-    [partition, lowest, next, next - lowest, sizeBytes].map(String),
-  );
-  const lines = [
-    `${name}: ${counted(partitions.length, "partition")}, ${size}; retention: ${retentionInWords(topic)}`,
-    "",
-    table([PARTITION_HEADINGS, ...rows]),
-  ];
-  const pairs = Object.entries(settings).sort(([a], [b]) => (a < b ? -1 : 1));
-  if (pairs.length > 0) lines.push("", table([["setting", "value"], ...pairs]));
-  return lines.join("\n");
 }

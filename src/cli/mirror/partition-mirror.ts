@@ -15,6 +15,7 @@ import type { Producer, RecordsOptions } from "../../client/index.ts";
 import { openBatch } from "../../compression/index.ts";
 import { oversizedBatch, toAppend } from "../copied-record.ts";
 import * as limits from "../limits.ts";
+import { splitAtGaps } from "../record-runs.ts";
 import { Pieces } from "./pieces.ts";
 import { startOf } from "./resume.ts";
 import type { PartitionPair } from "./resume.ts";
@@ -101,11 +102,18 @@ export class PartitionMirror {
           await addPiece(portableBatch(batch));
           continue;
         }
+        if (batchHasGaps(batch)) {
+          for (const run of await splitAtGaps(batch, taken)) {
+            await addGapTo(batchBaseOffset(run));
+            await addPiece(run);
+          }
+          await addGapTo(batchEndOffset(batch));
+          continue;
+        }
         const cursor = await openBatch(batch);
         cursor.skipTo(taken);
         while (cursor.next()) {
           const { offset } = cursor;
-          if (offset > taken) await addGapTo(offset);
           const record = toAppend(cursor.record());
           // A producer rejects such a record.
           const oversized = oversizedBatch(record, `the record at offset ${offset}`);
@@ -121,7 +129,6 @@ export class PartitionMirror {
             () => stop.abort(),
           );
         }
-        await addGapTo(batchEndOffset(batch));
       }
       await flushPieces();
     }

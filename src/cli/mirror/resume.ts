@@ -1,19 +1,34 @@
 /** Finds where the mirror of a partition continues. The mirror itself is the only state. */
 import { isDeepStrictEqual } from "node:util";
-import { BATCH_ATTRIBUTES, ProglogError, readBatchHeader } from "../../base/index.ts";
-import type { LogRecord, RecordInput, Topic } from "../../client/index.ts";
+import { BATCH_ATTRIBUTES, DEFAULT_TOPIC, ProglogError, readBatchHeader } from "../../base/index.ts";
+import type { PartitionInfo } from "../../base/index.ts";
+import type { Client, LogRecord, RecordInput, Topic } from "../../client/index.ts";
 import { toAppend } from "../copied-record.ts";
 import { offsetsInWords } from "../output/offsets.ts";
-import { endOf } from "../topic-shape.ts";
+import { endOf, findTopic } from "../topic-shape.ts";
 
 /** A partition and its mirror. */
 export interface PartitionPair {
   readonly source: Topic;
   readonly target: Topic;
+  /** Whether compaction can have removed records of one of them. */
+  readonly isCompacted: (side: "source" | "target", signal: AbortSignal) => Promise<boolean>;
   /** The offset in the source that is offset 0 of the target. */
   readonly shift: number;
   /** The value of `--shift` that gives this partition another shift. */
   readonly shiftFlag: (shift: number) => string;
+}
+
+export function compactedIn(source: Client, target: Client, name: string): PartitionPair["isCompacted"] {
+  return async (side, signal) => {
+    if (name === DEFAULT_TOPIC) return false;
+    const topic = await findTopic(side === "source" ? source : target, name, signal);
+    return topic?.compaction === "enabled" || topic?.partitions.some(hadRound) === true;
+  };
+}
+
+function hadRound({ compaction }: PartitionInfo): boolean {
+  return compaction?.lastRound !== undefined;
 }
 
 /**
@@ -27,7 +42,7 @@ export async function startOf(pair: PartitionPair, signal: AbortSignal): Promise
   let from = await source.offsets({ signal });
   if (start > from.next) from = await source.offsets({ consistency: "linearizable", signal });
   if (start >= from.lowest && start <= from.next) {
-    if (end > 0) await checkLastCopy(source, target, end - 1, shift, signal);
+    if (end > 0) await checkLastCopy(pair, end - 1, signal);
     return start;
   }
   const hint =
@@ -45,10 +60,8 @@ export async function startOf(pair: PartitionPair, signal: AbortSignal): Promise
 
 /** Rejects a target that is not a mirror of the source: its last record must be the same as in the source. */
 async function checkLastCopy(
-  source: Topic,
-  target: Topic,
+  { source, target, shift, isCompacted }: PartitionPair,
   offset: number,
-  shift: number,
   signal: AbortSignal,
 ): Promise<void> {
   const [original, copy] = await Promise.all([
@@ -57,7 +70,9 @@ async function checkLastCopy(
   ]);
   if (original === undefined || copy === undefined) return;
   if (original === null ? copy === null : isErased(original)) return;
-  if (original !== null && copy !== null && hasSameContent(copy, original)) {
+  if (original === null || copy === null) {
+    if (await isCompacted(original === null ? "source" : "target", signal)) return;
+  } else if (hasSameContent(copy, original)) {
     const { timestampMs = copy.timestampMs } = toAppend<RecordInput>(original);
     if (timestampMs === copy.timestampMs || (await hasAppendTime(target, offset, signal))) return;
   }

@@ -1,9 +1,10 @@
 /** Where `log export` reads: in the directory of a stopped server, or from a running cluster. */
 import {
+  batchBaseOffset,
   batchEndOffset,
+  batchHasGaps,
   DEFAULT_TOPIC,
   hasErasedRecords,
-  isGapBatch,
   isTransactionalBatch,
   offsetOutOfRange,
   portableBatch,
@@ -20,6 +21,7 @@ import type { DurableRecords } from "../../embedded/index.ts";
 import type { Topic } from "../../log/index.ts";
 import { notice } from "../output/notice.ts";
 import { writeRecord } from "../output/record-output.ts";
+import { splitAtGaps } from "../record-runs.ts";
 import type { Context } from "../run.ts";
 import { currentTopic, shapeOf } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
@@ -104,11 +106,8 @@ export class DirectorySource implements ExportSource {
       signal.throwIfAborted();
       try {
         for (const batch of await records.readBatches(offset, options)) {
-          if (!isGapBatch(batch)) {
-            if (this.#format === "batches") out.write(toExport(batch));
-            else await writeRecords(this.#context, batch, range.from);
-            count += batchEndOffset(batch) - offset;
-          }
+          if (this.#format === "json") count += await writeRecords(this.#context, batch, offset);
+          else count += await writeBatches(this.#context, batch, offset);
           offset = batchEndOffset(batch);
         }
       } catch (caught) {
@@ -147,17 +146,29 @@ export class DirectorySource implements ExportSource {
   }
 }
 
+/** Resolves to the number of records from `from` on. */
+async function writeBatches({ out }: Context, batch: Uint8Array, from: number): Promise<number> {
+  let count = 0;
+  for (const each of batchHasGaps(batch) ? await splitAtGaps(batch, from) : [toExport(batch)]) {
+    out.write(each);
+    count += batchEndOffset(each) - Math.max(from, batchBaseOffset(each));
+  }
+  return count;
+}
+
 function toExport(batch: Uint8Array): Uint8Array {
   return hasErasedRecords(batch) || isTransactionalBatch(batch) ? portableBatch(batch) : batch;
 }
 
-async function writeRecords({ out }: Context, batch: Uint8Array, from: number): Promise<void> {
+async function writeRecords({ out }: Context, batch: Uint8Array, from: number): Promise<number> {
   const cursor = await openBatch(batch);
   cursor.skipTo(from);
-  while (cursor.next()) {
+  let count = 0;
+  for (; cursor.next(); count++) {
     const written = writeRecord(out, cursor, "\n");
     if (written !== undefined) await written;
   }
+  return count;
 }
 
 async function offsetOf(records: DurableRecords, from: Position): Promise<number> {

@@ -4,6 +4,7 @@ import {
   DEFAULT_TOPIC,
   hasAppendTimes,
   ProglogError,
+  settingsOfCopy,
   unknownTopic,
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
@@ -186,10 +187,11 @@ export class ImportRouter {
   #useExisting(original: TopicShape, found: TopicShape): void {
     const { name, partitions, settings } = found;
     // An earlier run has created the topic, and ended before it set what it had deferred.
+    const created = settingsOfCopy(original.settings);
     const isUnfinished =
       this.#choice.skip !== undefined &&
       settings[TIMESTAMP_TYPE] === undefined &&
-      Object.entries(settings).every(([key, value]) => original.settings[key] === value);
+      Object.entries(settings).every(([key, value]) => created[key] === value);
     const wanted = { name, partitions, settings: original.settings };
     noticeOfSettings(this.#context, isUnfinished ? this.#defer(wanted) : wanted, found);
     noticeOfAppendTimes(this.#context, found);

@@ -5,6 +5,26 @@ import type { Json } from "./parts.ts";
 
 const settings = { type: "object", additionalProperties: { type: "string" } };
 
+export const COMPACTION_STATE: Json = {
+  enum: ["enabled", "disabled"],
+  description: "Present if `cleanup.policy` has `compact`. `settings` omits `compaction.enabled=true`.",
+};
+
+function counts(...names: readonly string[]): { required: readonly string[]; properties: Json } {
+  const properties = Object.fromEntries(names.map((name) => [name, ref("Offset")]));
+  return { required: names, properties };
+}
+
+const waiting = counts("records", "waiting_from", "waiting_bytes");
+const round = counts("time_ms", "kept_records", "removed_records", "removed_bytes");
+
+const compaction = {
+  type: "object",
+  description: "No round of compaction has covered the records from `waiting_from` on.",
+  required: waiting.required,
+  properties: { ...waiting.properties, last_round: { type: "object", ...round } },
+};
+
 const topic = {
   type: "object",
   required: ["name", "id", "settings", "partitions"],
@@ -12,6 +32,7 @@ const topic = {
     name: { type: "string" },
     id: { type: "string", format: "uuid" },
     settings,
+    compaction: COMPACTION_STATE,
     partitions: {
       type: "array",
       items: {
@@ -22,6 +43,7 @@ const topic = {
           next: ref("Offset"),
           stable: ref("Offset"),
           size_bytes: ref("Offset"),
+          compaction,
         },
       },
     },

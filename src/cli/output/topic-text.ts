@@ -1,0 +1,88 @@
+/** Topics as `topic list` and `topic describe` print them. */
+import { compactionOf, recordsIn, retentionOf, storedSettings } from "../../base/index.ts";
+import type { PartitionCompaction, TopicInfo } from "../../base/index.ts";
+import { counted } from "./counted.ts";
+import { table } from "./table.ts";
+
+export const TOPIC_HEADINGS: readonly string[] = [
+  "topic",
+  "partitions",
+  "records",
+  "bytes",
+  "retention",
+];
+const PARTITION_HEADINGS = ["partition", "lowest offset", "next offset", "records", "bytes"];
+const COMPACTION_HEADINGS = [
+  "partition",
+  "waiting from",
+  "waiting bytes",
+  "last round",
+  "removed records",
+  "removed bytes",
+];
+
+export function recordsOf({ partitions }: TopicInfo): number {
+  return partitions.reduce((sum, each) => sum + recordsIn(each), 0);
+}
+
+function bytesOf({ partitions }: TopicInfo): number {
+  return partitions.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+}
+
+const STATES = {
+  none: "",
+  enabled: "last value of each key",
+  disabled: "compaction not enabled",
+  invalid: "compaction stopped",
+} as const;
+
+function retentionInWords(topic: TopicInfo): string {
+  const { retentionMs, retentionBytes } = retentionOf(topic.settings);
+  const { state } = compactionOf(storedSettings(topic));
+  const age = retentionMs < 0 ? "" : `${retentionMs} ms`;
+  const size = retentionBytes < 0 ? "" : `${retentionBytes} bytes`;
+  const forEver = age + size === "" && state !== "enabled" ? "for ever" : "";
+  return [age, size, forEver, STATES[state]].filter((part) => part !== "").join(", ");
+}
+
+/** Why a topic with the policy `compact` has no rounds, and what to do; undefined for all others. */
+export function compactionProblem(topic: TopicInfo): string | undefined {
+  const compaction = compactionOf(storedSettings(topic));
+  if (compaction.state === "invalid") return `compaction is stopped: ${compaction.problem}`;
+  if (compaction.state !== "disabled") return undefined;
+  return `compaction is not enabled: proglog topic set ${topic.name} --compact starts it`;
+}
+
+export function rowOf(topic: TopicInfo): string[] {
+  const numbers = [topic.partitions.length, recordsOf(topic), bytesOf(topic)];
+  return [topic.name, ...numbers.map(String), retentionInWords(topic)];
+}
+
+export function described(topic: TopicInfo): string {
+  const { name, partitions } = topic;
+  const size = `${counted(recordsOf(topic), "record")}, ${counted(bytesOf(topic), "byte")}`;
+  const rows = partitions.map((each, partition) =>
+    [partition, each.lowest, each.next, recordsIn(each), each.sizeBytes].map(String),
+  );
+  const rounds = partitions.flatMap(({ compaction }, partition) =>
+    compaction === undefined ? [] : [compactionRow(partition, compaction)],
+  );
+  const pairs = Object.entries(storedSettings(topic)).sort(([a], [b]) => (a < b ? -1 : 1));
+  const paragraphs = [
+    `${name}: ${counted(partitions.length, "partition")}, ${size}; retention: ${retentionInWords(topic)}`,
+    table([PARTITION_HEADINGS, ...rows]),
+    compactionProblem(topic),
+    rounds.length === 0 ? undefined : table([COMPACTION_HEADINGS, ...rounds]),
+    pairs.length === 0 ? undefined : table([["setting", "value"], ...pairs]),
+  ];
+  return paragraphs.filter((each) => each !== undefined).join("\n\n");
+}
+
+function compactionRow(partition: number, compaction: PartitionCompaction): string[] {
+  const { waitingFrom, waitingBytes, lastRound } = compaction;
+  const round =
+    lastRound === undefined
+      ? ["none", "-", "-"]
+      : [new Date(lastRound.timeMs).toISOString(), lastRound.removedRecords, lastRound.removedBytes];
+  return [partition, waitingFrom, waitingBytes, ...round].map(String);
+}
