@@ -332,8 +332,9 @@ function lettersOf(name: string): string {
   return name.toLowerCase().replace(/[\s._-]/g, "");
 }
 
+/** Without `segment.*`, which only decide how soon records are removed. */
 const EFFECTIVE_BY_LETTERS: ReadonlyMap<string, string> = new Map(
-  [...BY_NAME.keys()].map((name) => [lettersOf(name), name]),
+  [...BY_NAME.keys()].filter((name) => !name.startsWith("segment.")).map((name) => [lettersOf(name), name]),
 );
 
 /**

@@ -4,11 +4,13 @@ import {
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
   DEFAULT_TOPIC_ID,
+  describedSettings,
+  hasCompactPolicy,
   isInternalTopic,
   ProglogError,
   unknownTopic,
 } from "../base/index.ts";
-import type { TopicInfo, TopicTotals, TopicTotalsPage } from "../base/index.ts";
+import type { PartitionInfo, TopicInfo, TopicTotals, TopicTotalsPage } from "../base/index.ts";
 import type { CallAccess } from "./access/call-access.ts";
 import * as limits from "./limits.ts";
 import { findPartition } from "./targets.ts";
@@ -21,6 +23,8 @@ type ListAccess = Pick<CallAccess, "allows" | "hiddenAmong"> | undefined;
 /** The size of a topic in an answer without its texts, and that of a partition. */
 const TOPIC_BYTES = 64;
 const PARTITION_BYTES = 32;
+/** With its state of compaction, a partition takes so many times as much. */
+const COMPACTED_FACTOR = 3;
 
 /** The topics that a caller may use, in the order of their names. */
 export async function listTopics(
@@ -30,7 +34,7 @@ export async function listTopics(
 ): Promise<TopicPage> {
   const { found, more } = await findPage(from.listed.sorted, request, access, PARTITION_BYTES);
   const ids = new TopicIds(from.servers().clusterId);
-  return { topics: found.map((topic) => describe(topic, ids)), more, ...from.reclaimStatus };
+  return { topics: found.map((topic) => describe(from, topic, ids)), more, ...from.reclaimStatus };
 }
 
 /** The same with sums in place of partitions, and with `default`. */
@@ -81,7 +85,8 @@ async function findPage(
       hidden[at] = 1;
       continue;
     }
-    bytes += textBytes(topic) + partitionBytes * topic.partitionCount;
+    const factor = hasCompactPolicy(topic.settings) ? COMPACTED_FACTOR : 1;
+    bytes += textBytes(topic) + factor * partitionBytes * topic.partitionCount;
     const isFull = found.length === countOf(request) || bytes > limits.topicsListedBytesMax;
     if (isFull && found.length > 0) return { found, more: true };
     found.push(topic);
@@ -113,7 +118,7 @@ export async function describeTopic(
   await from.readBarrier(signal);
   const topic = from.listed.named(name);
   if (topic === undefined) throw unknownTopic(name, from.listed.names);
-  return describe(topic, new TopicIds(from.servers().clusterId));
+  return describe(from, topic, new TopicIds(from.servers().clusterId));
 }
 
 function textBytes({ name, settings }: ListedTopic): number {
@@ -126,15 +131,16 @@ function totalsOf(from: Topics, topic: ListedTopic, ids: TopicIds): TopicTotals 
   let appendedRecords = 0;
   let sizeBytes = 0;
   for (const [partition, each] of topic.partitions.entries()) {
-    const { lowestOffset, nextOffset, appendedBytes, removedBytes } = each;
+    const { lowestOffset, nextOffset } = each;
     records += from.countRecords({ topicId: topic.id, partition }, lowestOffset);
     appendedRecords += nextOffset;
-    sizeBytes += Math.max(0, appendedBytes - removedBytes);
+    sizeBytes += each.sizeBytes;
   }
-  const { name, settings, partitionCount: partitions } = topic;
+  const { name, partitionCount: partitions } = topic;
+  const { settings, compaction } = describedSettings(topic.settings);
   const isInternal = isInternalTopic(topic);
   const id = ids.of(topic.id);
-  return { name, id, settings, isInternal, partitions, records, appendedRecords, sizeBytes };
+  return { name, id, settings, ...(compaction && { compaction }), isInternal, partitions, records, appendedRecords, sizeBytes };
 }
 
 function totalsOfDefault(from: Topics, ids: TopicIds): TopicTotals {
@@ -155,16 +161,18 @@ function totalsOfDefault(from: Topics, ids: TopicIds): TopicTotals {
   };
 }
 
-function describe(topic: ListedTopic, ids: TopicIds): TopicInfo {
-  return {
-    name: topic.name,
-    id: ids.of(topic.id),
-    settings: topic.settings,
-    partitions: topic.partitions.map((partition) => ({
-      lowest: partition.lowestOffset,
-      next: partition.nextOffset,
-      ...(partition.stableOffset < partition.nextOffset && { stable: partition.stableOffset }),
-      sizeBytes: Math.max(0, partition.appendedBytes - partition.removedBytes),
-    })),
-  };
+function describe(from: Topics, topic: ListedTopic, ids: TopicIds): TopicInfo {
+  const { settings, compaction: state } = describedSettings(topic.settings);
+  const partitions = topic.partitions.map((each, partition): PartitionInfo => {
+    const { lowestOffset: lowest, nextOffset: next, stableOffset: stable, sizeBytes, lastRound } = each;
+    const compaction = (state !== undefined || lastRound !== undefined) && {
+      records: from.countRecords({ topicId: topic.id, partition }, lowest),
+      waitingFrom: each.ownLowestOffset,
+      waitingBytes: each.ownBytes,
+      ...(lastRound && { lastRound }),
+    };
+    return { lowest, next, ...(stable < next && { stable }), sizeBytes, ...(compaction && { compaction }) };
+  });
+  const { name } = topic;
+  return { name, id: ids.of(topic.id), settings, ...(state && { compaction: state }), partitions };
 }

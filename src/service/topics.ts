@@ -6,6 +6,7 @@ import type {
   AppendOptions,
   AppendOrigin,
   AppendOutcome,
+  CompactionRound,
   Isolation,
   ProducerIdentity,
   ReclaimStatus,
@@ -119,6 +120,12 @@ export interface ListedTopic extends TopicState {
     readonly stableOffset: number;
     readonly appendedBytes: number;
     readonly removedBytes: number;
+    /** With the records that compaction has kept. */
+    readonly sizeBytes: number;
+    /** The first offset that no round of compaction has covered, and the size from there on. */
+    readonly ownLowestOffset: number;
+    readonly ownBytes: number;
+    readonly lastRound: CompactionRound | undefined;
   }[];
 }
 

@@ -81,6 +81,8 @@ describe("topics of Kafka's tools", () => {
       ...[{ "no.such.setting": "1" }, { "retention.ms": "7d" }, { "segment.ms": "7d" }],
       ...[{ "segment.bytes": "3000000000" }, { preallocate: "1" }, { "cleanup.policy": "none" }],
       ...[{ "remote.storage.enable": "true" }, { "min.insync.replicas": "2" }],
+      ...[{ "delete.retention.ms": "-1" }, { "min.cleanable.dirty.ratio": "2" }],
+      { "min.compaction.lag.ms": "2", "max.compaction.lag.ms": "1" },
     ];
     for (const each of settings) {
       assert.equal(await create("wrong", { settings: each }), 40, JSON.stringify(each));
@@ -103,6 +105,27 @@ describe("topics of Kafka's tools", () => {
     assert.equal(await alter("shown", { "segment.ms": null }), 0);
     const removed = await describeSetting("shown", "segment.ms");
     assert.deepEqual([removed.value, removed.configSource], ["604800000", 5]);
+  });
+
+  test("tools do not see whether compaction is enabled, and their settings do not change it", async () => {
+    const resource = { resourceType: TOPIC, resourceName: "state" };
+    const stateAfterReplacing = async (): Promise<unknown> => {
+      const shown = await client.ask(DESCRIBE_CONFIGS, 4, {
+        resources: [{ ...resource, configurationKeys: null }],
+      });
+      const own = shown.results[0]?.configs.filter(({ configSource }) => configSource === 1) ?? [];
+      const configs = own.map(({ name, value }) => ({ name, value }));
+      assert.deepEqual(configs, [{ name: "cleanup.policy", value: "compact" }]);
+      const request = { resources: [{ ...resource, configs }], validateOnly: false };
+      assert.equal((await client.ask(ALTER_CONFIGS, 2, request)).responses[0]?.errorCode, 0);
+      return (await server.client().describeTopic("state")).compaction;
+    };
+    assert.equal(await create("state", { settings: { "cleanup.policy": "compact" } }), 0);
+    assert.equal(await stateAfterReplacing(), "enabled");
+    for (const [value, state] of [[null, "disabled"], ["false", "disabled"], ["true", "enabled"]] as const) {
+      assert.equal(await alter("state", { "compaction.enabled": value }), 0);
+      assert.equal(await stateAfterReplacing(), state);
+    }
   });
 
   test("records of a compacted topic cannot be deleted", async () => {

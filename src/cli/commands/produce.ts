@@ -64,7 +64,7 @@ export function define(command: Command, run: Run): void {
     .addOption(
       new Option(
         "--delete <key>",
-        "append a tombstone, which deletes the key, to the partition of the key; can be repeated",
+        "append a tombstone: this key without a value, which deletes it; can be repeated",
       )
         .argParser(gather<string>((text) => text))
         .conflicts(["value", "key", "keySeparator"]),
@@ -114,9 +114,7 @@ async function produce(context: Context, options: ProduceOptions): Promise<undef
   const acks = new Acks(context, () => failed.abort());
   const address = addressOf(context, options);
   await using client = connectTo(context, address, options);
-  const { topic, create, compression } = options;
-  // In another partition than the values of its key, a tombstone would delete nothing.
-  const { partition = options.delete && topic !== undefined ? ALL_PARTITIONS : undefined } = options;
+  const { topic, partition, create, compression } = options;
   const log =
     partition !== ALL_PARTITIONS
       ? topicOf(client, { topic, partition }, create)

@@ -155,12 +155,14 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
   const [partition, setPartition] = useState(view.partition);
   const [key, setKey] = useState("");
   const [value, setValue] = useState("");
+  const [kind, setKind] = useState<"value" | "tombstone">("value");
+  const isTombstone = kind === "tombstone" && key !== "";
   const [headers, setHeaders] = useState<readonly TypedHeader[]>([]);
   const recordOf = (): Parameters<typeof curlOf>[0] => {
     const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
     return {
       key: key === "" ? null : bytes(key),
-      value: bytes(value),
+      value: isTombstone ? null : bytes(value),
       headers: headers
         .filter((each) => each.key + each.value !== "")
         .map((each) => ({ key: each.key, value: bytes(each.value) })),
@@ -231,14 +233,23 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
           )}
         </Field>
       </div>
-      <Field label="Value" hint={jsonHintOf(value)}>
+      {topic.compaction !== undefined && key !== "" && (
+        <Segmented
+          label="Kind of record"
+          options={{ value: "Set the key", tombstone: "Delete the key" }}
+          value={kind}
+          onChange={setKind}
+        />
+      )}
+      <Field label="Value" hint={isTombstone ? "A tombstone has no value." : jsonHintOf(value)}>
         {(control) => (
           <textarea
             {...control}
             {...VERBATIM}
             class="mono"
             rows={7}
-            value={value}
+            disabled={isTombstone}
+            value={isTombstone ? "" : value}
             onInput={(event) => setValue(event.currentTarget.value)}
           />
         )}

@@ -1,7 +1,7 @@
 /** Creates, changes and deletes a topic. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { DEFAULT_PARTITIONS, DEFAULT_TOPIC, isTopicName, limits } from "../../base/index.ts";
+import { DEFAULT_PARTITIONS, DEFAULT_TOPIC, isTopicName, limits, storedSettings } from "../../base/index.ts";
 import type { TopicInfo } from "../../browser/index.ts";
 import {
   BYTE_UNITS,
@@ -71,7 +71,7 @@ export function ChangeTopicDialog({
   onClose,
 }: Closable & { readonly topic: TopicInfo }): VNode {
   const { name } = topic;
-  const [before] = useState(() => formOf(topic.partitions.length, topic.settings));
+  const [before] = useState(() => formOf(topic.partitions.length, storedSettings(topic)));
   const [form, setForm] = useState(before);
   const change = async (signal: AbortSignal): Promise<void> => {
     const partitions = form.partitions === before.partitions ? undefined : Number(form.partitions);

@@ -20,6 +20,7 @@ import { usePoll } from "../state/poll.ts";
 import { hrefOf, useRoute } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import { type TopicPermissions, usePermissions } from "../state/session.ts";
+import { Compaction, CompactionBadge, CompactionProblem } from "./compaction.tsx";
 import { OpenTransaction } from "./open-transaction.tsx";
 import { Partitions, Readers, Settings } from "./topic-tabs.tsx";
 import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./totals.ts";
@@ -66,7 +67,7 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
     <PageHeader
       title={printable(name) || "Topic"}
       parent={{ title: "Topics", href: hrefOf("/topics") }}
-      badges={data?.totals.isInternal && <Badge>Internal</Badge>}
+      badges={data?.totals.isInternal ? <Badge>Internal</Badge> : <CompactionBadge state={data?.topic.compaction} />}
     />
   );
   if (error !== undefined && isMissing(error)) {
@@ -90,6 +91,7 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
       {header}
       <Problem error={error ?? permissions.error} />
       {data && name !== DEFAULT_TOPIC && <OpenTransaction topic={name} />}
+      {data && <CompactionProblem topic={data.topic} />}
       <dl class="stats">
         <Stat label="Records">{totals && formatCount(totals.records)}</Stat>
         <Stat label="Size">{totals && formatBytes(totals.sizeBytes)}</Stat>
@@ -123,7 +125,14 @@ function TabContent(props: {
   } = props;
   const may = totals.isInternal ? { ...props.may, produce: false, administer: false } : props.may;
   if (path === "/topic/groups") return <Readers topic={topic.name} mayConsume={may.consume} />;
-  if (path === "/topic/partitions") return <Partitions topic={topic} />;
+  if (path === "/topic/partitions") {
+    return (
+      <>
+        <Partitions topic={topic} />
+        <Compaction topic={topic} />
+      </>
+    );
+  }
   if (path === "/topic/settings") return <Settings topic={topic} mayChange={may.administer} />;
   if (may.consume) return <Records topic={topic} may={may} />;
   return (

@@ -1,7 +1,7 @@
 /** The groups, partitions and settings of one topic. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { DEFAULT_TOPIC, EFFECTIVE_SETTINGS, printable } from "../../base/index.ts";
+import { DEFAULT_TOPIC, EFFECTIVE_SETTINGS, isCompactionSetting, printable, recordsIn, storedSettings } from "../../base/index.ts";
 import type { TopicInfo, TopicReader } from "../../browser/index.ts";
 import { KIND_NAMES } from "../groups/names.tsx";
 import {
@@ -96,7 +96,7 @@ export function Partitions({ topic }: { readonly topic: TopicInfo }): VNode {
       cell: ({ lowest }) => formatCount(lowest),
     },
     { title: "Next offset", isNumber: true, cell: ({ next }) => formatCount(next) },
-    { title: "Records", isNumber: true, cell: ({ lowest, next }) => formatCount(next - lowest) },
+    { title: "Records", isNumber: true, cell: (row) => formatCount(recordsIn(row)) },
     {
       title: "Size",
       isNumber: true,
@@ -133,9 +133,11 @@ interface Setting {
   readonly source: "Default" | "Set" | "Only stored";
 }
 
-function settingsOf({ name: topic, settings }: TopicInfo): Setting[] {
+function settingsOf(topic: TopicInfo): Setting[] {
+  const settings = storedSettings(topic);
   const effective = Object.entries(EFFECTIVE_SETTINGS)
-    .filter(([name]) => topic !== DEFAULT_TOPIC || name.startsWith("retention."))
+    .filter(([name]) => topic.name !== DEFAULT_TOPIC || name.startsWith("retention."))
+    .filter(([name]) => !isCompactionSetting(name) || topic.compaction !== undefined || name in settings)
     .map(([name, { fallback }]): Setting => {
       const value = settings[name] ?? fallback;
       return { name, value, source: value === fallback ? "Default" : "Set" };
@@ -154,7 +156,7 @@ function meaningOf({ name, value }: Setting): string | undefined {
       ? formatBytes
       : undefined;
   if (format === undefined || !/^-?\d+$/.test(value)) return undefined;
-  return Number(value) < 0 ? "Unlimited" : format(Number(value));
+  return Number(value) < 0 || !Number.isSafeInteger(Number(value)) ? "Unlimited" : format(Number(value));
 }
 
 const SETTING_COLUMNS: readonly Column<Setting>[] = [

@@ -28,13 +28,14 @@ import { type Polled, useLatest, usePoll } from "../state/poll.ts";
 import { groupHref, hrefOf, topicHref } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import { useSession } from "../state/session.ts";
+import { CompactionBadge } from "./compaction.tsx";
 import { CreateTopicDialog } from "./topic-dialogs.tsx";
 import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./totals.ts";
 
 const COLUMNS: readonly Column<RatedTopic>[] = [
   {
     title: "Topic",
-    cell: ({ name, isInternal }) => (
+    cell: ({ name, isInternal, compaction }) => (
       <span class="row">
         <a
           class={isInternal ? "name truncated muted" : "name truncated"}
@@ -44,6 +45,7 @@ const COLUMNS: readonly Column<RatedTopic>[] = [
           {name}
         </a>
         {isInternal && <Badge>Internal</Badge>}
+        <CompactionBadge state={compaction} />
       </span>
     ),
   },

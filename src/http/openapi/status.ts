@@ -2,7 +2,7 @@
 import * as limits from "../limits.ts";
 import { inQuery, json, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
-import { PAGE } from "./topics.ts";
+import { COMPACTION_STATE, PAGE } from "./topics.ts";
 
 /** An object that has all its properties. */
 function object(properties: Json, description?: string): Json {
@@ -62,7 +62,7 @@ const warning = object({
   advice: field("string", "What to do."),
 });
 
-const totals = object({
+const totalsFields = {
   name: TEXT,
   id: { type: "string", format: "uuid" },
   settings: { type: "object", additionalProperties: TEXT },
@@ -71,7 +71,8 @@ const totals = object({
   records: field("integer", "The offsets that can be read."),
   appended_records: field("integer", "The offsets that were ever assigned."),
   size_bytes: field(NUMBER_OR_NULL, "Null for `default`."),
-});
+};
+const totals = { ...object(totalsFields), properties: { ...totalsFields, compaction: COMPACTION_STATE } };
 
 export const STATUS_SCHEMAS: Json = {
   DurationCounts: object(

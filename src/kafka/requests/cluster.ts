@@ -57,9 +57,9 @@ export async function describeLogDirs(
   const described = await answerEach(names, (name) => {
     const topic = call.topics.listed.named(name);
     if (topic === undefined || access?.allows(name) === false) return [];
-    const sizes = topic.partitions.map(({ appendedBytes, removedBytes }, partitionIndex) => ({
+    const sizes = topic.partitions.map(({ sizeBytes }, partitionIndex) => ({
       partitionIndex,
-      partitionSize: Math.max(0, appendedBytes - removedBytes),
+      partitionSize: sizeBytes,
       offsetLag: 0,
       isFutureKey: false,
     }));
