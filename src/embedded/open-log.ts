@@ -245,7 +245,7 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
    * Returns the log to its state before a record, which must be the first of a batch: removes the
    * record and everything that was appended after it, in all topics. Topics that were created later
    * are removed too. What was deleted stays deleted. Throws `CONFIGURATION` for records that a server
-   * has committed, or after which it has compacted a topic.
+   * has committed, or after which it has changed a transaction or compacted a topic.
    */
   truncateBack(offset: number): Promise<void> {
     return this.#writer.inTurn(async () => {

@@ -1,7 +1,6 @@
 import {
   assert,
   checkTopicName,
-  COMPACTION_LEVEL,
   DEFAULT_TOPIC_ID,
   ENTRY_TYPE,
   hasAppendTimes,
@@ -11,6 +10,7 @@ import {
   stampAppendTime,
   stampBatch,
   TOPICS_LEVEL,
+  TRANSACTIONS_LEVEL,
   unknownOptions,
 } from "../base/index.ts";
 import type { ProducerRecord, TopicPartition, TopicSettings } from "../base/index.ts";
@@ -138,7 +138,7 @@ export class EmbeddedTopics {
    */
   async truncateBack(fromIndex: number): Promise<void> {
     const { log } = this.#writer;
-    await refuseCuttingRounds(log, fromIndex);
+    await checkTruncation(log, fromIndex);
     await log.saveDeletions();
     await log.truncateBack(fromIndex);
     try {
@@ -227,14 +227,24 @@ export class EmbeddedTopics {
   }
 }
 
-/** A round cannot be repeated like a deletion, and the records that it has replaced may be gone. */
-async function refuseCuttingRounds(log: Log, fromIndex: number): Promise<void> {
-  if (log.control.featureLevel < COMPACTION_LEVEL) return;
+/**
+ * What a server has done in entries that are never truncated here. Nothing would end a transaction
+ * again, and the records that a round has replaced may have left the disk.
+ */
+const FINAL_ENTRIES: ReadonlyMap<number, string> = new Map([
+  [ENTRY_TYPE.transaction, "changed a transaction"],
+  [ENTRY_TYPE.compaction, "compacted a topic"],
+]);
+
+async function checkTruncation(log: Log, fromIndex: number): Promise<void> {
+  if (log.control.featureLevel < TRANSACTIONS_LEVEL) return;
   // Only servers write such entries, so appends that are not durable yet have none.
   for (let index = fromIndex; index <= log.syncedIndex;) {
     const entries = await log.readEntries(index, { maxBytes: limits.readChunkBytes });
-    if (entries.some(({ type }) => type === ENTRY_TYPE.compaction)) {
-      const message = "a server has compacted a topic after these records; they cannot be truncated";
+    for (const { type } of entries) {
+      const what = FINAL_ENTRIES.get(type);
+      if (what === undefined) continue;
+      const message = `a server has ${what} after these records; they cannot be truncated`;
       throw new ProglogError("CONFIGURATION", message);
     }
     index = (entries.at(-1)?.index ?? log.syncedIndex) + 1;
