@@ -45,7 +45,7 @@ export class TopicMetrics {
 
   /** Without a partition, removes its metrics. */
   #show({ labels, partition }: { labels: Labels; partition?: Partition }): void {
-    const bytes = partition && partition.appendedBytes - partition.removedBytes;
+    const bytes = partition?.sizeBytes;
     this.#observer.gauge("topic_lowest_offset", partition?.lowestOffset, labels);
     this.#observer.gauge("topic_next_offset", partition?.nextOffset, labels);
     this.#observer.gauge("topic_bytes", bytes, labels);
