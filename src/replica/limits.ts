@@ -1,3 +1,6 @@
+import { batchBytesMax } from "../base/limits.ts";
+import type { CompactionLimits } from "./compaction/options.ts";
+
 export * from "../log/limits.ts";
 export * from "../raft/limits.ts";
 
@@ -118,3 +121,42 @@ export const transactionSweepMsMin = 10;
 export const transactionAbortRetryMs = 1_000;
 /** A new leader leaves each open transaction at least this time, or its timeout if that is shorter. */
 export const transactionGraceMs = 5_000;
+
+/** The defaults of `CompactionLimits`. */
+export const compaction: CompactionLimits = {
+  /** The time between two searches for due rounds. */
+  intervalMs: 10_000,
+  /** The newest records stay for this time, so that consumers near the end see every update. */
+  recentMs: 60_000,
+  /** The delay after a round was stopped. It doubles up to `compactionRetryMsMax`. */
+  retryMs: 60_000,
+  /** About 1.8 million keys of 16 bytes. More keys take more passes. */
+  keyTableBytesMax: 64 * MiB,
+  /** The records of one round. Their bitmap has 32 MiB. */
+  recordsMax: 2 ** 28,
+  /** The work between two turns of the event loop: less than a millisecond. */
+  stepBytes: 256 * KiB,
+  /** Spans without a surviving record are read only once. All spans of a round need at most 4 MiB. */
+  spanRecordsMin: 1_024,
+  /** A batch of the copy, before compression. A single larger record is allowed. */
+  batchBytesMax: 256 * KiB,
+  batchOffsetsMax: 2 ** 24,
+  /** The copy passes through the disks and the network of all servers, beside the appends of clients. */
+  bytesPerSecond: 16 * MiB,
+  uncommittedBytesMax: 1 * MiB,
+  /** The share of the event loop while clients append. */
+  loopShare: 0.2,
+  /** A round needs this multiple of its copy above the reserve of each voter, because clients append too. */
+  spaceFactor: 2,
+  /** Up to this size, a copy is written again after `segment.ms`, however little waits. */
+  smallCopyBytes: 16 * MiB,
+};
+export const compactionRetryMsMax: number = 60 * 60_000;
+/** A larger copy is written again after this time, however little waits. Kafka's default of `segment.ms`. */
+export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;
+/** The table of keys takes at most this share of the memory for clients. */
+export const compactionMemoryShare = 0.25;
+/** Clients count as active for this time after an append. */
+export const compactionBusyMs = 1_000;
+/** A record above this size fits into a batch only with compression. */
+export const copiedRecordBytesMax: number = batchBytesMax - 64 * KiB;

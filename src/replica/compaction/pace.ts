@@ -1,0 +1,123 @@
+import * as limits from "../limits.ts";
+import type { ReplicaLog, ReplicaPorts } from "../dependencies.ts";
+import type { CompactionLimits } from "./options.ts";
+
+/** Reading, checksums and writing happen outside the measured work. This estimates their time. */
+const UNMEASURED_BYTES_PER_MS = 512 * 1024;
+/** Timers are no more exact than this. */
+const SLEEP_MS_MIN = 1;
+/** Copying that is late may catch up by this time. */
+const CREDIT_MS_MAX = 20;
+/** Without clients, reads are this many steps large. */
+const IDLE_READ_STEPS = 4;
+
+export interface PaceDeps extends Pick<ReplicaPorts, "clock" | "schedule"> {
+  readonly log: Pick<ReplicaLog, "nextOffset" | "topics">;
+  readonly limits: Pick<CompactionLimits, "stepBytes" | "loopShare" | "bytesPerSecond">;
+}
+
+/**
+ * Divides the work of compaction into short steps. Other tasks run after each. While clients append,
+ * a rest follows that keeps the work below its share of the event loop.
+ */
+export class Pace {
+  readonly #deps: PaceDeps;
+  #workBytes = 0;
+  #workMs = 0;
+  /** The rest that is owed. */
+  #restMs = 0;
+  #appendedRecords: number;
+  #busyUntil = -Infinity;
+  /** When the bytes that were copied are paid for. */
+  #copiedUntil = -Infinity;
+  #wake: (() => void) | undefined;
+  #isStopped = false;
+
+  constructor(deps: PaceDeps) {
+    this.#deps = deps;
+    this.#appendedRecords = this.#countAppended();
+  }
+
+  /** Whether clients have appended recently. */
+  get isBusy(): boolean {
+    const nowMs = this.#deps.clock.monotonic();
+    const appended = this.#countAppended();
+    if (appended !== this.#appendedRecords) this.#busyUntil = nowMs + limits.compactionBusyMs;
+    this.#appendedRecords = appended;
+    return nowMs < this.#busyUntil;
+  }
+
+  get readBytes(): number {
+    return this.#deps.limits.stepBytes * (this.isBusy ? 1 : IDLE_READ_STEPS);
+  }
+
+  /** Whether the step is used up, so that `pause` must be called. */
+  get isDue(): boolean {
+    return this.#workBytes >= this.#deps.limits.stepBytes;
+  }
+
+  /** Counts work that took about as long as this number of bytes. */
+  count(bytes: number): void {
+    this.#workBytes += bytes;
+  }
+
+  /** Continues work that yields its amount in bytes, until `isDue`. Returns true at its end. */
+  advance(work: Iterator<number, void>): boolean {
+    const { clock } = this.#deps;
+    const startedAt = clock.monotonic();
+    let step = work.next();
+    for (; step.done !== true; step = work.next()) {
+      this.#workBytes += step.value;
+      if (this.isDue) break;
+    }
+    this.#workMs += clock.monotonic() - startedAt;
+    return step.done === true;
+  }
+
+  /** Ends a step. */
+  async pause(): Promise<void> {
+    const { limits: given, schedule } = this.#deps;
+    const workMs = this.#workMs + this.#workBytes / UNMEASURED_BYTES_PER_MS;
+    this.#workMs = 0;
+    this.#workBytes = 0;
+    this.#restMs = this.isBusy ? this.#restMs + workMs * (1 / given.loopShare - 1) : 0;
+    if (this.#restMs >= SLEEP_MS_MIN) await this.#sleep(this.#restMs);
+    else await new Promise<void>((resolve) => schedule(resolve));
+  }
+
+  /** Waits until the rate allows these bytes of the copy. */
+  async copy(bytes: number): Promise<void> {
+    const { clock, limits: given } = this.#deps;
+    if (given.bytesPerSecond === 0) return;
+    const nowMs = clock.monotonic();
+    const allowedAt = Math.max(this.#copiedUntil, nowMs - CREDIT_MS_MAX);
+    this.#copiedUntil = allowedAt + (1_000 * bytes) / given.bytesPerSecond;
+    if (allowedAt - nowMs >= SLEEP_MS_MIN) await this.#sleep(allowedAt - nowMs);
+  }
+
+  /** Ends the present wait, and all later ones. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#wake?.();
+  }
+
+  async #sleep(ms: number): Promise<void> {
+    if (this.#isStopped) return;
+    const { clock } = this.#deps;
+    const startedAt = clock.monotonic();
+    await new Promise<void>((resolve) => {
+      const cancel = clock.after(Math.ceil(ms), resolve);
+      this.#wake = () => {
+        cancel();
+        resolve();
+      };
+    });
+    this.#wake = undefined;
+    this.#restMs = Math.max(0, this.#restMs - (clock.monotonic() - startedAt));
+  }
+
+  #countAppended(): number {
+    const { nextOffset, topics } = this.#deps.log;
+    return nextOffset + topics.appliedRecords;
+  }
+}
