@@ -140,7 +140,6 @@ export const compaction: CompactionLimits = {
   spanRecordsMin: 1_024,
   /** A batch of the copy, before compression. A single larger record is allowed. */
   batchBytesMax: 256 * KiB,
-  batchOffsetsMax: 2 ** 24,
   /** The copy passes through the disks and the network of all servers, beside the appends of clients. */
   bytesPerSecond: 16 * MiB,
   uncommittedBytesMax: 1 * MiB,

@@ -11,7 +11,6 @@ export interface CompactionLimits {
   readonly stepBytes: number;
   readonly spanRecordsMin: number;
   readonly batchBytesMax: number;
-  readonly batchOffsetsMax: number;
   /** 0: no limit. */
   readonly bytesPerSecond: number;
   readonly uncommittedBytesMax: number;

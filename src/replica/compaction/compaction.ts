@@ -1,0 +1,119 @@
+/**
+ * Compaction by key. The leader reads a partition, marks the records that later ones replace, appends the
+ * others to a hidden copy, and switches all replicas to it with one entry. One round runs at a time.
+ *
+ *     due.ts, compactor.ts    which partition is next
+ *     marking.ts, copying.ts  functions of batches, without clock or disk
+ *     round.ts, pace.ts       reading, appending and waiting
+ *
+ * This file has what every server needs. The rest is loaded for the first compacted topic.
+ */
+import type { PartitionId } from "../../log/index.ts";
+import { CompactedTopics } from "./compacted-topics.ts";
+import type * as compactorModule from "./compactor.ts";
+import type { CompactorDeps, ReplicaParts } from "./dependencies.ts";
+import { limitsOf } from "./options.ts";
+import type { CompactionOptions } from "./options.ts";
+
+let loaded: typeof compactorModule | undefined;
+
+/** Loads the code of rounds. After that, compaction waits only for its replica's clock and disk. */
+export async function loadCompaction(): Promise<void> {
+  loaded ??= await import("./compactor.ts");
+}
+
+/** The rounds of compaction on a replica. Without options, there are none. */
+export class Compaction {
+  readonly #deps: CompactorDeps;
+  readonly #topics: CompactedTopics;
+  #isOn: boolean;
+  #compactor: compactorModule.Compactor | undefined;
+  /** The partitions that get a round at the next look, by `keyOf`. */
+  readonly #relocations = new Set<string>();
+  #looking: Promise<void> = Promise.resolve();
+  #cancelTimer: (() => void) | undefined;
+
+  constructor(parts: ReplicaParts, options: CompactionOptions | undefined) {
+    const { codecs, memory } = options ?? {};
+    this.#deps = { limits: limitsOf(options ?? {}), codecs, memory, ...parts };
+    this.#topics = new CompactedTopics(parts.log.committedTopics);
+    this.#isOn = options !== undefined;
+  }
+
+  start(): void {
+    if (!this.#isOn) return;
+    const { observer } = this.#deps;
+    for (const outcome of ["finished", "skipped", "cancelled", "stopped"]) {
+      observer.count("compaction_rounds_total", 0, { outcome });
+    }
+    observer.count("compaction_removed_records_total", 0);
+    observer.count("compaction_removed_bytes_total", 0);
+    const topics = this.#topics.disabledCount;
+    if (topics > 0) {
+      const reason =
+        "these topics have cleanup.policy=compact, and keep all records: `proglog topic list` marks them, and `proglog topic set NAME --compact` enables compaction";
+      observer.log("warn", "compaction.not-enabled", { topics, reason });
+    }
+    this.#lookLater();
+  }
+
+  /** Looks for due rounds now, after any that are running. Resolves when they have ended. */
+  look(): Promise<void> {
+    return (this.#looking = this.#looking.then(() => this.#look()));
+  }
+
+  /** Whether a round has begun to read the partition. A removal of its records would cancel it. */
+  isRunningOn(id: PartitionId): boolean {
+    const running = this.#compactor?.running;
+    return running?.topicId === id.topicId && running.partition === id.partition;
+  }
+
+  /** Gives a partition a round whatever it removes, which moves its records to the end of the log. */
+  relocate(id: PartitionId): void {
+    if (this.#isOn) this.#relocations.add(keyOf(id));
+  }
+
+  /** Updates the gauges. */
+  collect(): void {
+    const { observer, appends } = this.#deps;
+    let dirtyBytes = 0;
+    for (const { topic } of this.#topics.all) {
+      for (const { ownBytes } of topic.partitions) dirtyBytes += ownBytes;
+    }
+    const dueMs = appends.isLeading ? (this.#compactor?.oldestDueMs ?? 0) : 0;
+    observer.gauge("compaction_dirty_bytes", dirtyBytes);
+    observer.gauge("compaction_oldest_due_seconds", dueMs / 1_000);
+  }
+
+  /** Ends the running round. Resolves after its last read, and after the answer to its last proposal. */
+  close(): Promise<void> {
+    this.#isOn = false;
+    this.#cancelTimer?.();
+    this.#compactor?.close();
+    return this.#looking;
+  }
+
+  #lookLater(): void {
+    if (!this.#isOn) return;
+    const { clock, limits } = this.#deps;
+    this.#cancelTimer = clock.after(limits.intervalMs, () => {
+      void this.look().then(() => this.#lookLater());
+    });
+  }
+
+  async #look(): Promise<void> {
+    const relocations = new Set(this.#relocations);
+    this.#relocations.clear();
+    if (!this.#deps.appends.isLeading) return;
+    // An unfinished copy also belongs to a compacted topic: a change of its settings deletes it.
+    if (this.#compactor === undefined && this.#topics.all.length === 0) return;
+    if (loaded === undefined) await loadCompaction();
+    if (loaded === undefined || !this.#isOn) return;
+    this.#compactor ??= new loaded.Compactor(this.#deps, this.#topics);
+    await this.#compactor.look((id) => relocations.size > 0 && relocations.has(keyOf(id)));
+  }
+}
+
+function keyOf({ topicId, partition }: PartitionId): string {
+  return `${topicId}/${partition}`;
+}

@@ -1,0 +1,332 @@
+import { labelsBy, ProglogError } from "../../base/index.ts";
+import type { CompactionRule, Fields } from "../../base/index.ts";
+import type { Partition, PartitionId } from "../../log/index.ts";
+import * as limits from "../limits.ts";
+import type { CompactedTopic, CompactedTopics } from "./compacted-topics.ts";
+import type { CompactorDeps } from "./dependencies.ts";
+import { causeOf, lagMsOf, REST_FACTOR, tombstoneState } from "./due.ts";
+import type { Cause, Skipped, Waiting } from "./due.ts";
+import { Pace } from "./pace.ts";
+import { Round } from "./round.ts";
+import type { RoundPlan, RoundResult } from "./round.ts";
+
+const OUTCOME = labelsBy("outcome");
+/** Looking at a partition, and a read for it, take as long as these numbers of bytes in a round. */
+const LOOK_WORK_BYTES = 256;
+const READ_WORK_BYTES = 64 * 1024;
+
+/** What a leader has found out about a partition. A change of its settings or an erasure ends it. */
+interface Notes {
+  readonly compacted: CompactedTopic;
+  /** The index of its last erasure. */
+  readonly erasedAt: number;
+  /** The append time of the batch at an own lowest offset. */
+  first?: { readonly offset: number; readonly appendedAt: number } | undefined;
+  skipped?: (Skipped & { readonly copyId: number | undefined }) | undefined;
+  /** The last problem, the rounds in a row that had one, and the monotonic time of the next attempt. */
+  retry?: { readonly code: string; readonly count: number; readonly atMs: number } | undefined;
+}
+
+interface Candidate {
+  readonly compacted: CompactedTopic;
+  readonly partition: Partition;
+  readonly relocates: boolean;
+}
+
+interface Plan extends RoundPlan {
+  readonly waiting: Pick<Waiting, "bytes" | "endOffset">;
+}
+
+/** Finds the partitions that are due, runs their rounds, and reports the results. Only on a leader. */
+export class Compactor {
+  readonly #deps: CompactorDeps;
+  readonly #topics: CompactedTopics;
+  readonly #notes = new WeakMap<Partition, Notes>();
+  /** Invalid settings that were reported. */
+  readonly #reported = new WeakSet<CompactedTopic>();
+  /**
+   * Since when partitions are due, in monotonic time, oldest first. It outlasts a term, so that a round
+   * that elections always end becomes visible.
+   */
+  readonly #dueSince = new Map<Partition, { readonly atMs: number; readonly copyId: number | undefined }>();
+  /** The index of the last erasure of each topic, during one look. */
+  #erasedAt = new Map<number, number>();
+  #pace: Pace | undefined;
+  #round: Round | undefined;
+  #isClosed = false;
+
+  constructor(deps: CompactorDeps, topics: CompactedTopics) {
+    this.#deps = deps;
+    this.#topics = topics;
+  }
+
+  /** The partition of the running round. */
+  get running(): PartitionId | undefined {
+    return this.#round?.of;
+  }
+
+  /** How long the oldest due round has waited, or has run. */
+  get oldestDueMs(): number {
+    const { log, clock } = this.#deps;
+    for (const [partition, { atMs, copyId }] of this.#dueSince) {
+      const exists = log.committedTopics.table.partition(partition) === partition;
+      // Another leader may have finished the round.
+      if (exists && partition.copy?.topicId === copyId) return clock.monotonic() - atMs;
+    }
+    return 0;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#round?.close();
+    this.#pace?.stop();
+  }
+
+  /** Runs one round for each partition that is due, in the order in which they became due. */
+  async look(relocates: (id: PartitionId) => boolean): Promise<void> {
+    const pace = (this.#pace = new Pace(this.#deps));
+    await this.#cancelLeftover();
+    const due = await this.#findDue(relocates, pace);
+    if (due === undefined) return;
+    for (const partition of [...this.#dueSince.keys()]) {
+      if (!this.#mayContinue) return;
+      const candidate = due.get(partition);
+      if (candidate === undefined) this.#dueSince.delete(partition);
+      else if (!this.#isWaiting(candidate)) await this.#compact(candidate, pace);
+    }
+  }
+
+  get #mayContinue(): boolean {
+    return !this.#isClosed && this.#deps.appends.isLeading;
+  }
+
+  /** Deletes the copy of a round that an election, a crash or a full disk has ended. */
+  async #cancelLeftover(): Promise<void> {
+    const { log, appends, consensus, observer } = this.#deps;
+    const copy = log.topics.unfinishedCopy;
+    if (copy === undefined) return;
+    const { topicId, partition } = copy.origin;
+    const step = { kind: "cancel", topicId, partition, copyId: copy.topicId } as const;
+    try {
+      await appends.propose({ kind: "compaction", term: consensus.term, step }, {});
+      const reason = "an earlier round has left its copy unfinished";
+      observer.log("info", "compaction.cancelled", fieldsOf(copy.origin, { reason }));
+    } catch (error) {
+      // The next look tries again.
+      if (!(error instanceof ProglogError)) throw error;
+    }
+  }
+
+  // --- choosing ------------------------------------------------------------------------------------
+
+  /** Resolves with undefined if this replica has ceased to lead. */
+  async #findDue(
+    relocates: (id: PartitionId) => boolean,
+    pace: Pace,
+  ): Promise<Map<Partition, Candidate> | undefined> {
+    const { log, clock } = this.#deps;
+    this.#erasedAt = new Map();
+    for (const { topicId, index } of log.committedTopics.table.erasures.all) {
+      this.#erasedAt.set(topicId, Math.max(index, this.#erasedAt.get(topicId) ?? 0));
+    }
+    const due = new Map<Partition, Candidate>();
+    for (const compacted of this.#topics.all) {
+      this.#reportInvalid(compacted);
+      for (const partition of compacted.topic.partitions) {
+        pace.count(LOOK_WORK_BYTES);
+        if (pace.isDue) await pace.pause();
+        if (!this.#mayContinue) return undefined;
+        const hasNothing = partition.ownLowestOffset === partition.nextOffset;
+        const candidate = { compacted, partition, relocates: relocates(partition) };
+        if (hasNothing && !candidate.relocates && !partition.copy?.state.tombstones) continue;
+        const isDue = this.#isWaiting(candidate) || (await this.#tryPlan(candidate, pace));
+        // Planning can have failed.
+        if (!isDue && !this.#isWaiting(candidate)) continue;
+        due.set(partition, candidate);
+        const copyId = partition.copy?.topicId;
+        const known = this.#dueSince.get(partition);
+        if (known !== undefined && known.copyId === copyId) continue;
+        this.#dueSince.delete(partition);
+        this.#dueSince.set(partition, { atMs: clock.monotonic(), copyId });
+      }
+    }
+    return due;
+  }
+
+  #reportInvalid(compacted: CompactedTopic): void {
+    const { topic, compaction } = compacted;
+    if (compaction.state !== "invalid" || this.#reported.has(compacted)) return;
+    this.#reported.add(compacted);
+    const fields = { topic: topic.name, code: "INVALID_ARGUMENT", reason: compaction.problem };
+    this.#deps.observer.log("warn", "compaction.stopped", fields);
+  }
+
+  /** Whether a problem keeps a partition from its round for now. It counts as due meanwhile. */
+  #isWaiting(candidate: Candidate): boolean {
+    if (candidate.compacted.compaction.state === "invalid") return true;
+    const { retry } = this.#notesOf(candidate);
+    return retry !== undefined && this.#deps.clock.monotonic() < retry.atMs;
+  }
+
+  #notesOf({ compacted, partition }: Candidate): Notes {
+    const erasedAt = this.#erasedAt.get(partition.topicId) ?? 0;
+    const known = this.#notes.get(partition);
+    if (known?.compacted === compacted && known.erasedAt === erasedAt) return known;
+    const notes = { compacted, erasedAt };
+    this.#notes.set(partition, notes);
+    return notes;
+  }
+
+  async #tryPlan(candidate: Candidate, pace: Pace): Promise<Plan | undefined> {
+    const { compacted, partition } = candidate;
+    if (compacted.compaction.state !== "enabled") return undefined;
+    const { lowestOffset, ownLowestOffset, copy } = partition;
+    const isSame = (): boolean =>
+      this.#topics.isCurrent(compacted) &&
+      partition.copy === copy &&
+      partition.lowestOffset === lowestOffset &&
+      partition.ownLowestOffset === ownLowestOffset;
+    try {
+      const plan = isSame() ? await this.#plan(candidate, compacted.compaction.rule, pace) : undefined;
+      return isSame() ? plan : undefined;
+    } catch (error) {
+      if (!(error instanceof ProglogError)) throw error;
+      if (isSame() && this.#mayContinue) this.#noteProblem(candidate, error, 0);
+      return undefined;
+    }
+  }
+
+  async #plan(candidate: Candidate, rule: CompactionRule, pace: Pace): Promise<Plan | undefined> {
+    const { log, clock, limits: given } = this.#deps;
+    const { partition, relocates } = candidate;
+    const nowMs = clock.now();
+    const tombstones = partition.copy?.state.tombstones;
+    const state =
+      tombstones &&
+      tombstoneState(tombstones.sinceMs, log.olderThan(rule.deleteRetentionMs, nowMs), nowMs);
+    const appendedBefore = log.olderThan(lagMsOf(rule, relocates ? 0 : given.recentMs), nowMs).to;
+    const due = await this.#dueByRecords(candidate, rule, appendedBefore, pace);
+    const isOver = state === "expired" || state === "doubtful";
+    const cause = isOver ? "tombstones" : relocates ? "relocation" : due?.cause;
+    if (cause === undefined) return undefined;
+    const endOffset = Math.max(partition.ownLowestOffset, partition.stableOffset);
+    return {
+      partition,
+      cause,
+      endOffset,
+      appendedBefore,
+      keptTombstones: state === "kept" ? tombstones : undefined,
+      expiredOffset: state === "expired" ? (tombstones?.offset ?? 0) : 0,
+      waiting: due?.waiting ?? { bytes: 0, endOffset },
+    };
+  }
+
+  /** Reads one batch after each round, and searches by time only if a round may be due. */
+  async #dueByRecords(
+    candidate: Candidate,
+    rule: CompactionRule,
+    appendedBefore: number,
+    pace: Pace,
+  ): Promise<{ readonly cause: Cause; readonly waiting: Waiting } | undefined> {
+    const { log, clock, limits: given } = this.#deps;
+    const { partition } = candidate;
+    const { ownLowestOffset: offset, stableOffset, nextOffset, ownBytes, copy } = partition;
+    if (stableOffset <= offset) return undefined;
+    const notes = this.#notesOf(candidate);
+    if (notes.first?.offset !== offset) {
+      pace.count(READ_WORK_BYTES);
+      notes.first = { offset, appendedAt: await this.#appendedAt(partition, offset) };
+    }
+    if (notes.first.appendedAt >= appendedBefore) return undefined;
+    const ageMs = clock.now() - notes.first.appendedAt;
+    const skipped = notes.skipped?.copyId === copy?.topicId ? notes.skipped : undefined;
+    const dueUpTo = (endOffset: number): { cause: Cause; waiting: Waiting } | undefined => {
+      const bytes = (ownBytes * (endOffset - offset)) / (nextOffset - offset);
+      const waiting = { bytes, endOffset, ageMs, copyBytes: copy?.ownBytes ?? 0 };
+      const cause = causeOf(rule, waiting, given, skipped, clock.monotonic());
+      return cause && { cause, waiting };
+    };
+    const due = dueUpTo(stableOffset);
+    if (due === undefined || partition.lastAppendedAt < appendedBefore) return due;
+    pace.count(READ_WORK_BYTES * Math.log2(1 + nextOffset - partition.lowestOffset));
+    const young = await log.partition(partition).offsetAtTime(appendedBefore);
+    return dueUpTo(Math.max(offset, Math.min(stableOffset, young ?? Infinity)));
+  }
+
+  async #appendedAt(partition: Partition, offset: number): Promise<number> {
+    const records = this.#deps.log.partition(partition);
+    const [first] = await records.readFound(offset, { maxBytes: 1, limitOffset: offset + 1 });
+    return first?.appendedAt ?? this.#deps.clock.now();
+  }
+
+  // --- rounds --------------------------------------------------------------------------------------
+
+  async #compact(candidate: Candidate, pace: Pace): Promise<void> {
+    const { clock, observer } = this.#deps;
+    const { partition } = candidate;
+    // Earlier rounds can have taken hours.
+    const plan = await this.#tryPlan(candidate, pace);
+    if (plan === undefined || !this.#mayContinue) return;
+    const startedAt = clock.monotonic();
+    const round = (this.#round = new Round(this.#deps, plan, pace));
+    const result = await round.run().finally(() => (this.#round = undefined));
+    const durationMs = clock.monotonic() - startedAt;
+    observer.count("compaction_rounds_total", 1, OUTCOME(result.outcome));
+    this.#report(partition, result, durationMs);
+    if (result.outcome === "cancelled") return;
+    if (round.problem !== undefined) {
+      this.#noteProblem(candidate, round.problem, durationMs);
+      return;
+    }
+    const notes = this.#notesOf(candidate);
+    const { bytes, endOffset } = plan.waiting;
+    const copyId = partition.copy?.topicId;
+    const skipped = { cause: plan.cause, bytes, endOffset, durationMs, copyId, atMs: clock.monotonic() };
+    notes.skipped = result.outcome === "skipped" ? skipped : undefined;
+    notes.retry = undefined;
+    this.#dueSince.delete(partition);
+  }
+
+  #report(partition: Partition, result: RoundResult, durationMs: number): void {
+    const { observer } = this.#deps;
+    if (result.outcome === "skipped") observer.log("debug", "compaction.skipped", fieldsOf(partition));
+    if (result.outcome === "cancelled") {
+      observer.log("info", "compaction.cancelled", fieldsOf(partition, { reason: result.reason }));
+    }
+    if (result.outcome !== "finished") return;
+    const { keptRecords, removedRecords, newKeylessRecords, passes } = result.tally;
+    const removedBytes = result.round?.removedBytes ?? 0;
+    observer.count("compaction_removed_records_total", removedRecords);
+    observer.count("compaction_removed_bytes_total", removedBytes);
+    const fields = {
+      end_offset: result.endOffset,
+      kept_records: keptRecords,
+      removed_records: removedRecords,
+      removed_bytes: removedBytes,
+      passes,
+      duration_ms: Math.round(durationMs),
+    };
+    observer.log("info", "compaction.finished", fieldsOf(partition, fields));
+    if (newKeylessRecords === 0) return;
+    const keyless = fieldsOf(partition, { record_count: newKeylessRecords });
+    observer.log("warn", "compaction.keyless-records-kept", keyless);
+  }
+
+  /** Warns once of each kind of problem, and delays the next round. */
+  #noteProblem(candidate: Candidate, { code, message }: ProglogError, durationMs: number): void {
+    const { clock, observer, limits: given } = this.#deps;
+    const notes = this.#notesOf(candidate);
+    if (notes.retry?.code !== code) {
+      const fields = fieldsOf(candidate.partition, { code, reason: message });
+      observer.log("warn", "compaction.stopped", fields);
+    }
+    const count = notes.retry?.count ?? 0;
+    const delayMs = Math.min(given.retryMs * 2 ** Math.min(count, 30), limits.compactionRetryMsMax);
+    const atMs = clock.monotonic() + Math.max(delayMs, REST_FACTOR * durationMs);
+    notes.retry = { code, count: count + 1, atMs };
+  }
+}
+
+function fieldsOf({ topic, partition }: Partition, more: Fields = {}): Fields {
+  return { topic: topic.name, partition, ...more };
+}
