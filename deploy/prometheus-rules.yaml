@@ -96,6 +96,14 @@ groups:
           severity: warning
         annotations:
           summary: "A transaction has been open for {{ $value | humanizeDuration }}, and holds readers back"
+      # Each leader counts for itself, so the value can fall at an election.
+      - alert: ProglogCompactionBehind
+        expr: max by (job) (proglog_compaction_oldest_due_seconds) > 3600
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A partition has waited {{ $value | humanizeDuration }} for compaction, and keeps growing"
       - alert: ProglogServerErrors
         expr: >
           sum by (instance) (rate(proglog_calls_total{code=~"INTERNAL|UNKNOWN|DATA_LOSS|UNAVAILABLE|5.."}[5m]))

@@ -18,6 +18,7 @@ import { Leaderless } from "./cluster/readiness.ts";
 import { seedRetention } from "./cluster/retention-seed.ts";
 import { AgentCommitLog } from "./commit-log.ts";
 import type { ClusterCommitLog } from "./commit-log.ts";
+import { compactionOptionsOf } from "./compaction.ts";
 import { completeConfig } from "./config/config.ts";
 import { warnOfFormerDataDir } from "./config/default-data-dir.ts";
 import { defaultNodeName } from "./config/settings.ts";
@@ -203,6 +204,7 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
       bytesMax: config.retentionTotalBytes,
       rewriteGroups: (topic) => rewriteGroups(topic),
     },
+    compaction: compactionOptionsOf(config),
     lastSource: archiving?.entries,
     archiveStatus,
     timing: options.timing,

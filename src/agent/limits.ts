@@ -88,9 +88,16 @@ export const slowRatio = 0.01;
 export const slowCountMin = 5;
 export const certificateWarningMs: number = 14 * 86_400_000;
 export const archiveLateMs = 60_000;
+export const compactionLateMs = 3_600_000;
 export const consumerStuckMs = 900_000;
 /** Twice the default timeout of Kafka's producers. */
 export const transactionLongMs = 120_000;
+
+/** The configurable ranges for compaction. Positions in the table of keys have 28 bits. */
+export const compactionIntervalMsMin = 10;
+export const compactionIntervalMsMax = 3_600_000;
+export const keyTableBytesLowest = 1_024;
+export const keyTableBytesHighest: number = 2 ** 30;
 
 /** An answer to `ListTransactions` stays below gRPC's default limit of 4 MiB. */
 export const listedTransactionsMax = 500;

@@ -52,6 +52,7 @@ export type ReplicaLog = Pick<
   | "repair"
   | "nextOffset"
   | "offsetAtTime"
+  | "olderThan"
   | "partition"
   | "planBatchRemovals"
   | "planExpiry"

@@ -10,6 +10,7 @@ import type {
 } from "../base/index.ts";
 import type { EntrySource } from "../log/index.ts";
 import type { ReplicaId, RoleName } from "../raft/index.ts";
+import type { CompactionOptions } from "./compaction/options.ts";
 import type { Peers, ReplicaLog } from "./dependencies.ts";
 import type { ProducerTable } from "./producers/producers.ts";
 
@@ -112,6 +113,8 @@ export interface ReplicaOptions {
   readonly catchUpBytesPerSecond?: number | undefined;
   /** Default: no limit. */
   readonly totalRetention?: TotalRetentionOptions | undefined;
+  /** Default: this replica runs no rounds while it leads. */
+  readonly compaction?: CompactionOptions | undefined;
   /** Default: the values of `limits`. */
   readonly timing?: Partial<ReplicaTiming> | undefined;
 }

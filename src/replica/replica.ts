@@ -1,4 +1,5 @@
 import {
+  COMPACTION_LEVEL,
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
   offsetOutOfRange,
@@ -37,6 +38,7 @@ import type { PeerMessage, ReadState, ReplicaId } from "../raft/index.ts";
 import { Appends } from "./appends/appends.ts";
 import { abortError, checkOffset } from "./appends/checks.ts";
 import { levelRefusal } from "./appends/topic-rules.ts";
+import { Compaction } from "./compaction/compaction.ts";
 import { Consensus } from "./consensus/consensus.ts";
 import { noPeers } from "./dependencies.ts";
 import type { ReplicaPorts } from "./dependencies.ts";
@@ -65,6 +67,7 @@ export class Replica implements AsyncDisposable {
   readonly replicaId: ReplicaId;
   readonly appends: Appends;
   readonly transactions: ReplicaTransactions;
+  readonly compaction: Compaction;
   /** The committed records of all partitions, including that of `default`. */
   readonly partitions: Partitions;
   readonly #options: ReplicaOptions;
@@ -110,9 +113,20 @@ export class Replica implements AsyncDisposable {
       roundMs: consensus.timing.tickMs * consensus.timing.electionTimeoutTicks,
       ...ports,
     });
+    const tooEarly = (): ProglogError | undefined => this.levelRefusal(COMPACTION_LEVEL);
+    const parts = { log, appends: this.appends, consensus, levelRefusal: tooEarly, ...ports };
+    this.compaction = new Compaction(parts, options.compaction);
     const trimMore = (): void => consensus.trimmer.more();
     const total = options.totalRetention;
-    this.#retention = new Retention({ log, appends: this.appends, trimMore, total, ...ports });
+    this.#retention = new Retention({
+      log,
+      appends: this.appends,
+      trimMore,
+      total,
+      isCompacting: (id) => this.compaction.isRunningOn(id),
+      relocate: (id) => this.compaction.relocate(id),
+      ...ports,
+    });
     this.#members = new Members(consensus, ports.clock);
     this.#repair = new Repair({
       log,
@@ -489,7 +503,9 @@ export class Replica implements AsyncDisposable {
   async close(): Promise<void> {
     this.#retention.stop();
     const closed = new ProglogError("UNAVAILABLE", "the server is stopping");
+    const compacted = this.compaction.close();
     await this.appends.close();
+    await compacted;
     await this.#repair.close();
     await this.#consensus.close();
     this.#reads.fail(closed);
@@ -520,6 +536,7 @@ export class Replica implements AsyncDisposable {
       holdsAppends: () => this.#repair.holdsAppends,
     });
     this.#retention.start();
+    this.compaction.start();
     if (started === undefined || this.#options.lastSource !== undefined) this.#repair.start();
     await started;
     this.#coreRestarted();

@@ -143,6 +143,13 @@ export const DEFINITIONS: readonly Definition[] = [
     "outcome",
   ]),
 
+  // Compaction.
+  gauge("compaction_dirty_bytes", "Records of compacted topics that wait for a round."),
+  gauge("compaction_oldest_due_seconds", "On the leader: how long the oldest due round has waited."),
+  counter("compaction_rounds_total", "On the leader: rounds, by outcome.", ["outcome"]),
+  counter("compaction_removed_records_total", "On the leader: records that rounds have removed."),
+  counter("compaction_removed_bytes_total", "On the leader: bytes that rounds have removed."),
+
   // Transactions.
   gauge("transactions_open", "Open transactions."),
   gauge("transaction_oldest_age_seconds", "The age of the oldest open transaction; 0 without one."),

@@ -27,6 +27,9 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "retentionMs",
     "retentionTotalBytes",
     "scrubBytesPerSecond",
+    "compactionInterval",
+    "compactionBytesPerSecond",
+    "compactionKeyTableBytes",
   ],
   "Addresses and ports": [
     "bindAddr",

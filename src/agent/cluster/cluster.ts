@@ -2,7 +2,7 @@ import type { ClusterStatus } from "../../api/index.ts";
 import type { ArchiveStatus, Observer, ProglogError, StatusWarning } from "../../base/index.ts";
 import type { DataDirectory, EntrySource } from "../../log/index.ts";
 import { initialConfiguration } from "../../replica/index.ts";
-import type { Replica, ReplicaTiming, TotalRetentionOptions } from "../../replica/index.ts";
+import type { CompactionOptions, Replica, ReplicaTiming, TotalRetentionOptions } from "../../replica/index.ts";
 import type { Gate, GroupControl } from "../../service/index.ts";
 import { startReplica } from "../data-log.ts";
 import type { DataLog } from "../data-log.ts";
@@ -51,6 +51,8 @@ export interface ClusterOptions {
   /** How fast old entries are read for a server that is behind. 0: no limit. */
   readonly catchUpBytesPerSecond?: number | undefined;
   readonly totalRetention?: TotalRetentionOptions | undefined;
+  /** Absent: no rounds. */
+  readonly compaction?: CompactionOptions | undefined;
   readonly timing?: Partial<ReplicaTiming> | undefined;
   readonly ports?: AgentPorts | undefined;
 }
@@ -141,7 +143,7 @@ export class Cluster {
   /** An only voter is the leader when this resolves. Other servers are connected as soon as gossip finds them. */
   static async start(data: DataLog, options: ClusterOptions): Promise<Cluster> {
     const { security, status, observer, onFailure, ports = {} } = options;
-    const { timing, catchUpBytesPerSecond, totalRetention, lastSource } = options;
+    const { timing, catchUpBytesPerSecond, totalRetention, compaction, lastSource } = options;
     const addresses = new PeerAddresses();
     const links = new Links({
       directory: data.directory,
@@ -161,6 +163,7 @@ export class Cluster {
         timing,
         catchUpBytesPerSecond,
         totalRetention,
+        compaction,
         lastSource,
         observer,
         clock: ports.clock,
@@ -222,6 +225,7 @@ export class Cluster {
   collect(): void {
     this.#metrics.collect();
     this.#topicMetrics.collect();
+    this.replica.compaction.collect();
   }
 
   /**

@@ -88,6 +88,11 @@ export interface AgentConfig {
   readonly scrubBytesPerSecond: number;
   /** 0: no limit. */
   readonly catchUpBytesPerSecond: number;
+  /** In milliseconds. */
+  readonly compactionInterval: number;
+  /** 0: no limit. */
+  readonly compactionBytesPerSecond: number;
+  readonly compactionKeyTableBytes: number;
   /** `s3://bucket/prefix` or a directory. Empty: none. */
   readonly archive: string;
   /** In milliseconds, both. */
@@ -494,6 +499,27 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.bytes(0),
     fallback: () => limits.catchUpBytesPerSecond,
     fallbackText: "32MiB",
+  },
+  compactionInterval: {
+    argument: "<duration>",
+    description: "time between two searches for partitions to compact",
+    schema: values.durationBetween(limits.compactionIntervalMsMin, limits.compactionIntervalMsMax),
+    fallback: () => limits.compaction.intervalMs,
+    fallbackText: "10s",
+  },
+  compactionBytesPerSecond: {
+    argument: "<size>",
+    description: "bytes per second that compaction writes; 0: no limit",
+    schema: values.bytes(0),
+    fallback: () => limits.compaction.bytesPerSecond,
+    fallbackText: "16MiB",
+  },
+  compactionKeyTableBytes: {
+    argument: "<size>",
+    description: "memory for the keys of a partition; with less, compaction reads it more often",
+    schema: values.bytes(limits.keyTableBytesLowest, limits.keyTableBytesHighest),
+    fallback: () => limits.compaction.keyTableBytesMax,
+    fallbackText: "64MiB",
   },
   archive: {
     argument: "<location>",

@@ -115,6 +115,7 @@ describe("warnings", () => {
     ],
     ["policy_reload_failed", {}, 0, 1, /reload-failed: .*access list/],
     ["log_scrub_damaged_ranges_total", {}, 0, 2, /^critical damage: .* 2 damaged ranges/],
+    ["compaction_oldest_due_seconds", {}, 3_600, 7_200, /compaction-behind: .*waited 2 hours/],
     ["transaction_oldest_age_seconds", {}, 120, 185, /transaction-open: .*open for 3 minutes/],
     ["table_used_ratio", { table: "partitions" }, 0.79, 0.85, /85 % of the table partitions/],
     [

@@ -254,6 +254,14 @@ function* ofClients({ readings }: ServerFacts): Warnings {
       "proglog transaction list shows it. If its producer is gone, end it with proglog transaction abort.",
     );
   }
+  const dueMs = readings.sum("compaction_oldest_due_seconds") * 1_000;
+  if (dueMs > limits.compactionLateMs) {
+    yield warning(
+      "compaction-behind",
+      `A partition has waited ${duration(dueMs)} for compaction, and keeps growing.`,
+      "Search the leader's log for compaction.stopped. Without that, raise --compaction-bytes-per-second.",
+    );
+  }
   const stuck = worstGroup(
     readings,
     "consumer_group_oldest_age_seconds",

@@ -2,6 +2,7 @@ import { ProglogError } from "../../base/index.ts";
 import type { ProducerStamp, TopicPartition } from "../../base/index.ts";
 import type { ProducerBatch } from "../producers/codec.ts";
 import type { ProducerDecision } from "../producers/producers.ts";
+import { needsSpace } from "./compaction-rules.ts";
 import type { Content, Proposal } from "./proposals.ts";
 
 /** The state that applies to one round of decisions. */
@@ -75,6 +76,7 @@ export function decide(
 /** These changes free space, so they may use the reserved space. */
 function isNewData(content: Content): boolean {
   if (content.kind === "topic") return content.request.kind !== "delete";
+  if (content.kind === "compaction") return needsSpace(content);
   return content.kind !== "logStart" && content.kind !== "removal";
 }
 

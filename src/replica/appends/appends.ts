@@ -328,7 +328,7 @@ export class Appends {
   /** Resolves when the proposal is committed; rejects when it is refused. */
   propose(content: Content, options: AppendOptions): Promise<AppendAnswer> {
     const bytes = proposalBytes(content);
-    const refusal = this.#refusal(bytes, options);
+    const refusal = this.#refusal(content, bytes, options);
     if (refusal !== undefined) return Promise.reject(refuseEarly(refusal, options));
     return new Promise((resolve, reject) => {
       this.#queue.push(this.#newProposal(content, bytes, options, resolve, reject));
@@ -363,13 +363,14 @@ export class Appends {
     return proposal;
   }
 
-  #refusal(bytes: number, { signal, stream }: AppendOptions): ProglogError | undefined {
+  #refusal(content: Content, bytes: number, { signal, stream }: AppendOptions): ProglogError | undefined {
     if (signal?.aborted === true) return abortError(signal);
     if (stream?.failed !== undefined) return stream.failed;
     if (this.#failure !== undefined) return this.#failure;
     if (this.#closed) return stopping();
     if (!this.#consensus.isLeader && !this.#consensus.isAlone) return this.notLeader();
-    if (this.#queue.hasRoomFor(bytes)) return undefined;
+    // A round has its own limit, and a refusal would discard all its work.
+    if (this.#queue.hasRoomFor(bytes) || content.kind === "compaction") return undefined;
     return new ProglogError("RESOURCE_EXHAUSTED", "too many appends are pending; retry later");
   }
 

@@ -1,10 +1,8 @@
 /** The leader's rules for the entries of a round of compaction. */
-import { COMPACTION_LEVEL, ProglogError, withFields } from "../../base/index.ts";
-import { checkCompaction, encodeCompaction, encodeSettings, ENTRY_TYPE } from "../../log/index.ts";
+import { ProglogError, withFields } from "../../base/index.ts";
+import { checkCompaction, encodeCompaction, ENTRY_TYPE } from "../../log/index.ts";
 import type { CompactionStep, EntryType, PartitionId, TopicTable } from "../../log/index.ts";
 import type { DecisionRound } from "./append-rules.ts";
-import { levelRefusal } from "./topic-rules.ts";
-import type { TopicRulesDeps } from "./topic-rules.ts";
 
 /** Batches that continue the unfinished copy. */
 export interface CopyAppend {
@@ -37,7 +35,7 @@ export function basisOf(topics: TopicTable, id: PartitionId): string | undefined
   if (partition === undefined) return undefined;
   const { lowestOffset, ownLowestOffset, copy, topic } = partition;
   const erased = topics.erasures.within(id, { from: lowestOffset, to: Infinity });
-  const settings = Buffer.from(encodeSettings(topic.settings)).toString();
+  const settings = Object.entries(topic.settings).sort(([a], [b]) => (a < b ? -1 : 1));
   return JSON.stringify([lowestOffset, ownLowestOffset, copy?.topicId, erased, settings]);
 }
 
@@ -50,9 +48,8 @@ export function needsSpace({ step }: CompactionContent): boolean {
 export function compactionEntry(
   content: CompactionContent,
   { term, appendedAt }: DecisionRound,
-  deps: Pick<TopicRulesDeps, "log" | "olderServers">,
+  topics: TopicTable,
 ): { readonly type: EntryType; readonly payload: Uint8Array } {
-  const { topics } = deps.log;
   const { step } = content;
   if (content.term !== term) throw stale("the round began in an earlier term");
   if (step.kind === "batches") {
@@ -62,11 +59,8 @@ export function compactionEntry(
     return { type: ENTRY_TYPE.topicRecords, payload: step.payload };
   }
   checkCompaction(step, topics);
-  if (step.kind === "begin") {
-    if (basisOf(topics, step) !== content.basis) throw stale("the partition has changed");
-    const refusal = levelRefusal(COMPACTION_LEVEL, deps);
-    if (refusal !== undefined) throw refusal;
-  }
+  const hasChanged = step.kind === "begin" && basisOf(topics, step) !== content.basis;
+  if (hasChanged) throw stale("the partition has changed since it was marked");
   const timed =
     step.kind === "switch" && content.startsTombstones === true
       ? withFields(step, { tombstones: { offset: step.offset, sinceMs: appendedAt } })

@@ -7,7 +7,6 @@ import {
   putU32,
   stampAppendTime,
   stampBatch,
-  TOPICS_LEVEL,
   TRANSACTIONS_LEVEL,
 } from "../../base/index.ts";
 import type { AppendAnswer, AppendedBatch, ProducerStamp, RecordInput } from "../../base/index.ts";
@@ -49,14 +48,13 @@ import type {
   ProducerContent,
   Proposal,
   ProposalQueue,
-  RemovalContent,
   TopicContent,
   TransactionContent,
 } from "./proposals.ts";
 import type { Refusals } from "./refusals.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 import { levelOf, TopicRules } from "./topic-rules.ts";
-import type { OlderServers } from "./topic-rules.ts";
+import type { CleanupContent, OlderServers } from "./topic-rules.ts";
 
 /** Creating a topic takes as long as this number of appends, and turns should be short. */
 const PROPOSALS_PER_TOPIC = 32;
@@ -608,12 +606,12 @@ export class Decider {
     }
   }
 
-  #appendRemovals(proposal: Proposal, { payload }: RemovalContent, round: DecisionRound): void {
+  /** Appends a removal, or an entry of compaction. */
+  #appendCleanup(proposal: Proposal, content: CleanupContent, round: DecisionRound): void {
     try {
-      // Records of `default` can be erased before there is a topic.
-      this.#topics.checkAllowed(TOPICS_LEVEL);
-      this.#raiseLevel(TOPICS_LEVEL, round);
-      this.#append(ENTRY_TYPE.removal, round, 0, payload);
+      const { level, type, payload } = this.#topics.cleanupEntry(content, round);
+      this.#raiseLevel(level, round);
+      this.#append(type, round, 0, payload);
       this.#answerAfter(proposal, round, this.#lastIndex);
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
@@ -644,7 +642,8 @@ export class Decider {
         this.#changeTopic(proposal, content, round);
         break;
       case "removal":
-        this.#appendRemovals(proposal, content, round);
+      case "compaction":
+        this.#appendCleanup(proposal, content, round);
         break;
       case "record": {
         this.#willAppend(proposal, round, baseOffset, 1);

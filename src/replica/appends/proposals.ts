@@ -18,6 +18,7 @@ import * as limits from "../limits.ts";
 import { TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
 import { leaderTarget } from "./checks.ts";
+import type { CompactionContent } from "./compaction-rules.ts";
 
 /** The content of a proposal. */
 export type Content =
@@ -29,7 +30,8 @@ export type Content =
   | LogStartContent
   | TopicContent
   | RemovalContent
-  | TransactionContent;
+  | TransactionContent
+  | CompactionContent;
 
 /** A single record; the server creates the batch. */
 export interface RecordContent {
@@ -221,6 +223,8 @@ export function proposalBytes(content: Content): number {
       return content.batches.reduce((sum, { batch }) => sum + PROPOSAL_BYTES + batch.length, 0);
     case "transaction":
       return PROPOSAL_BYTES + requestBytes(content.asked);
+    case "compaction":
+      return PROPOSAL_BYTES + (content.step.kind === "batches" ? content.step.payload.length : 0);
     case "logStart":
     case "topic":
     case "removal":

@@ -1,4 +1,5 @@
 import {
+  COMPACTION_LEVEL,
   CONSUMERS_LEVEL,
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,
@@ -10,15 +11,20 @@ import {
   unknownTopic,
 } from "../../base/index.ts";
 import type { AppendTarget } from "../../base/index.ts";
-import { planChange } from "../../log/index.ts";
-import type { Partition, TopicChange, TopicRequest } from "../../log/index.ts";
+import { ENTRY_TYPE, planChange } from "../../log/index.ts";
+import type { EntryType, Partition, TopicChange, TopicRequest } from "../../log/index.ts";
 import type { ReplicaLog } from "../dependencies.ts";
 import { ownerOf } from "../producers/codec.ts";
-import type { Proposal } from "./proposals.ts";
+import type { DecisionRound } from "./append-rules.ts";
+import { compactionEntry } from "./compaction-rules.ts";
+import type { CompactionContent } from "./compaction-rules.ts";
+import type { Proposal, RemovalContent } from "./proposals.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 
 /** The names of the servers that have not said that their version supports a feature level. */
 export type OlderServers = (level: number) => readonly string[];
+
+export type CleanupContent = RemovalContent | CompactionContent;
 
 export interface TopicRulesDeps {
   readonly log: Pick<ReplicaLog, "control" | "topics">;
@@ -100,6 +106,20 @@ export class TopicRules {
     return change;
   }
 
+  /** The entry for a proposal, and the feature level that it needs. Throws the reason to refuse it. */
+  cleanupEntry(
+    content: CleanupContent,
+    round: DecisionRound,
+  ): { readonly level: number; readonly type: EntryType; readonly payload: Uint8Array } {
+    // Records of `default` can be erased before there is a topic.
+    const level = content.kind === "removal" ? TOPICS_LEVEL : COMPACTION_LEVEL;
+    this.checkAllowed(level);
+    if (content.kind === "removal") {
+      return { level, type: ENTRY_TYPE.removal, payload: content.payload };
+    }
+    return { level, ...compactionEntry(content, round, this.#deps.log.topics) };
+  }
+
   /** The change as it is stored. Throws unless all servers support it. */
   #allowed(change: TopicChange): TopicChange {
     // Deleting must always be possible, because it makes room.
@@ -174,6 +194,7 @@ const FEATURES: Readonly<Record<number, string>> = {
   [TOPICS_LEVEL]: "topics",
   [CONSUMERS_LEVEL]: "consumers",
   [TRANSACTIONS_LEVEL]: "transactions and gaps between offsets",
+  [COMPACTION_LEVEL]: "rounds of compaction",
 };
 
 /** A feature is refused as long as a server would not understand it. */

@@ -269,6 +269,10 @@ export class FakeLog implements ReplicaLog {
     return Promise.resolve([]);
   }
 
+  olderThan(): never {
+    throw new Error("this log does not compact topics");
+  }
+
   planExpiry(): Promise<undefined> {
     return Promise.resolve(undefined);
   }

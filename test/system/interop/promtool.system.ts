@@ -125,6 +125,8 @@ function rulesTest(): unknown {
           series(gaugeOf("oldest_age_seconds", "working"), steady(510)),
           series(gaugeOf("dead_records", "slow"), steady(3)),
           series(gaugeOf("dead_records", "working"), "3x20 0x40"),
+          series(`proglog_compaction_oldest_due_seconds{${well}}`, steady(7200)),
+          series(`proglog_compaction_oldest_due_seconds{${ill}}`, steady(0)),
           series(`proglog_transaction_oldest_age_seconds{${well}}`, steady(180)),
           series(`proglog_transaction_oldest_age_seconds{${ill}}`, steady(180)),
           series('proglog_transaction_oldest_age_seconds{instance="well",job="cut"}', steady(0)),
@@ -152,6 +154,9 @@ function rulesTest(): unknown {
           alert("ProglogConsumerGroupBehind", [behind("stopped", 7), behind("slow", 250)]),
           alert("ProglogConsumerStuck", [
             about("stopped", "has not finished a record of orders for 30m 0s"),
+          ]),
+          alert("ProglogCompactionBehind", [
+            ofJob("proglog", "A partition has waited 2h 0m 0s for compaction, and keeps growing"),
           ]),
           alert("ProglogTransactionOpen", [
             ofJob("proglog", "A transaction has been open for 3m 0s, and holds readers back"),
