@@ -88,6 +88,7 @@ export interface ClusterOptions {
   readonly log?: Partial<LogOptions>;
   readonly inflate?: InflateInPieces;
   readonly compaction?: ReplicaOptions["compaction"];
+  readonly replica?: Partial<ReplicaOptions>;
 }
 
 const NAMES = ["one", "two", "three", "four", "five", "six"];
@@ -190,6 +191,7 @@ export class Cluster implements AsyncDisposable {
         },
         connect: () => undefined,
       },
+      ...this.#options.replica,
     });
   }
 
