@@ -19,6 +19,7 @@ import type { Server } from "./cluster.ts";
 
 await loadCompaction();
 
+const RESERVE_BYTES = 1e6;
 const TO = { topic: "prices", partition: 0 };
 /** Each record is a batch of the copy, and takes about ten milliseconds. Only tests start rounds. */
 const SLOW = { intervalMs: 1e9, retryMs: 50, stepBytes: 1_024, batchBytesMax: 64, bytesPerSecond: 10_000 };
@@ -46,8 +47,8 @@ class Rig implements AsyncDisposable {
     const gauge = (name: string, value: number | undefined): void => void rig.gauges.set(name, value);
     const observer = { ...rig.heard.observer, gauge };
     const compaction = { limits: { ...SLOW, ...limits }, memory };
-    const starting = Cluster.start({ replicas, compaction, replica: { observer, olderServers, schedule: setImmediate } });
-    rig.cluster = await starting;
+    const log = { freeBytesMin: RESERVE_BYTES };
+    rig.cluster = await Cluster.start({ replicas, compaction, log, replica: { observer, olderServers } });
     rig.leader = await rig.cluster.leader();
     const create = { kind: "create", name: TO.topic, settings: { ...COMPACT_AT_ONCE, ...settings } } as const;
     await rig.cluster.wait(rig.leader.running.changeTopic(create));
@@ -307,7 +308,7 @@ test("after an election during a round, the next leader deletes the copy and com
   const { cluster, leader: first } = rig;
   await rig.write(...TWICE);
   await rig.during("copying", () => cluster.isolate(first.id));
-  assert.deepEqual(rig.events("reason"), ["cancelled the leader has changed"]);
+  assert.deepEqual(rig.events("reason"), ["cancelled the term of the leader has ended"]);
   rig.leader = await cluster.leader(...[1, 2, 3].filter((id) => id !== first.id));
   assert.ok(rig.leader.opened.topics.unfinishedCopy);
   for (const server of cluster.servers) assert.equal(await rig.read(server), ALL);
@@ -328,7 +329,7 @@ test("a replica closes during a round", async () => {
 test("no round begins without room on every voter, and it counts as due meanwhile", async () => {
   await using rig = await Rig.start({ replicas: 3, limits: { spaceFactor: 1e6 } });
   const { disk, opened } = rig.cluster.servers.find((each) => each !== rig.leader) ?? assert.fail();
-  disk.capacityBytes = 1e6;
+  disk.capacityBytes = 3 * RESERVE_BYTES;
   rig.cluster.clock.ms += 1_000;
   opened.admission();
   await rig.write(...TWICE);
@@ -338,21 +339,23 @@ test("no round begins without room on every voter, and it counts as due meanwhil
   assert.ok((rig.gauge("compaction_oldest_due_seconds") ?? 0) >= 0.2);
 });
 
-for (const [how, leftBytes] of [["to its reserve", 4_095], ["completely", 0]] as const) {
+for (const [how, capacityBytes] of [["to its reserve", RESERVE_BYTES], ["completely", 0]] as const) {
   test(`a disk that fills ${how} stops the round, and a later one succeeds`, async () => {
     await using rig = await Rig.start({ limits: { bytesPerSecond: 100_000 } });
     const { disk, opened } = rig.leader;
     await rig.write(...TWICE.map((text) => text + "x".repeat(2_000)));
     const before = await rig.read();
     await rig.during("copying", () => {
-      if (leftBytes === 0) disk.capacityBytes = 0;
-      else opened.space.take(Infinity);
+      disk.capacityBytes = capacityBytes;
+      if (capacityBytes > 0) rig.cluster.clock.ms += 1_000;
     });
     assert.deepEqual([rig.events(), await rig.read()], [["stopped RESOURCE_EXHAUSTED"], before]);
-    if (leftBytes > 0) assert.equal(opened.topics.unfinishedCopy, undefined);
+    if (capacityBytes > 0) assert.equal(opened.topics.unfinishedCopy, undefined);
     disk.capacityBytes = Infinity;
-    rig.cluster.clock.ms += 2_000;
-    await rig.look();
+    rig.cluster.clock.ms += 10_000;
+    opened.admission();
+    await rig.cluster.run(1);
+    await rig.cluster.append(rig.leader, "a sole voter leads again for an append");
     await rig.look();
     assert.equal(await rig.read(), before.split(" ").slice(10).join(" "));
   });

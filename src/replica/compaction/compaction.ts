@@ -8,6 +8,7 @@
  *
  * This file has what every server needs. The rest is loaded for the first compacted topic.
  */
+import { ProglogError } from "../../base/index.ts";
 import type { PartitionId } from "../../log/index.ts";
 import { CompactedTopics } from "./compacted-topics.ts";
 import type * as compactorModule from "./compactor.ts";
@@ -107,10 +108,21 @@ export class Compaction {
     if (!this.#deps.appends.isLeading) return;
     // An unfinished copy also belongs to a compacted topic: a change of its settings deletes it.
     if (this.#compactor === undefined && this.#topics.all.length === 0) return;
-    if (loaded === undefined) await loadCompaction();
+    if (loaded === undefined) await this.#load();
     if (loaded === undefined || !this.#isOn) return;
     this.#compactor ??= new loaded.Compactor(this.#deps, this.#topics);
     await this.#compactor.look((id) => relocations.size > 0 && relocations.has(keyOf(id)));
+  }
+
+  /** The files of the package can have been replaced while the server runs. */
+  async #load(): Promise<void> {
+    try {
+      await loadCompaction();
+    } catch (caught) {
+      const { code, message } = ProglogError.from(caught);
+      const reason = `the code of compaction cannot be loaded: restart the server. ${message}`;
+      this.#deps.observer.log("warn", "compaction.stopped", { code, reason });
+    }
   }
 }
 

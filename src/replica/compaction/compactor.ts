@@ -9,6 +9,7 @@ import type { Cause, Skipped, Waiting } from "./due.ts";
 import { Pace } from "./pace.ts";
 import { Round } from "./round.ts";
 import type { RoundPlan, RoundResult } from "./round.ts";
+import { problemOf } from "./sources.ts";
 
 const OUTCOME = labelsBy("outcome");
 /** Looking at a partition, and a read for it, take as long as these numbers of bytes in a round. */
@@ -189,8 +190,8 @@ export class Compactor {
     try {
       const plan = isSame() ? await this.#plan(candidate, compacted.compaction.rule, pace) : undefined;
       return isSame() ? plan : undefined;
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
+    } catch (caught) {
+      const error = problemOf(caught);
       if (isSame() && this.#mayContinue) this.#noteProblem(candidate, error, 0);
       return undefined;
     }

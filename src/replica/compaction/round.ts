@@ -27,12 +27,10 @@ import { Marking } from "./marking.ts";
 import type { Marks, Span, Tally } from "./marking.ts";
 import type { CompactionMemory } from "./options.ts";
 import type { Pace } from "./pace.ts";
-import { batchesIn, isUndecodable, Opener } from "./sources.ts";
+import { BATCH_WORK_BYTES, batchesIn, isUndecodable, Opener, problemOf } from "./sources.ts";
 
 /** A batch of a copy expires at most this share of `retention.ms` later than its oldest record. */
 const PERIOD_SHARE = 1 / 16;
-/** A batch takes as long as this number of bytes, beside its records. */
-const BATCH_WORK_BYTES = 1_024;
 
 export interface RoundPlan {
   /** In the committed table. */
@@ -105,7 +103,7 @@ export class Round {
     this.#plan = plan;
     this.#pace = pace;
     this.#records = deps.log.partition(partition);
-    this.#opener = new Opener(deps.codecs);
+    this.#opener = new Opener(deps.codecs, pace);
     this.#term = deps.consensus.term;
     this.#basis = basisOf(table, partition);
     this.#lowestOffset = partition.lowestOffset;
@@ -122,8 +120,8 @@ export class Round {
     this.#memory = this.#deps.memory?.open(() => (this.#isCutOff = true));
     try {
       return await this.#run();
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
+    } catch (caught) {
+      const error = problemOf(caught);
       const reason = this.#whyObsolete(error);
       this.problem = reason === undefined ? error : undefined;
       await this.#cancel();
@@ -135,7 +133,8 @@ export class Round {
 
   async #run(): Promise<RoundResult> {
     const { log, levelRefusal } = this.#deps;
-    const refusal = levelRefusal();
+    // This also renews the number of free bytes.
+    const refusal = levelRefusal() ?? log.admission();
     if (refusal !== undefined) throw refusal;
     if (log.committedTopics.table.isIncomplete) {
       throw new ProglogError("DATA_LOSS", "entries are damaged on this server's disk");
@@ -218,7 +217,7 @@ export class Round {
         const { batch, from } = found;
         if (extent !== undefined && this.#endsBefore(found, marking, extent)) return;
         if (isCompressed(batch)) await opener.inflate(batch);
-        if (isCompressed(batch) && extent !== undefined) await opener.checkSizes(batch, pace);
+        if (isCompressed(batch) && extent !== undefined) await opener.checkSizes(batch);
         const { leaderEpoch, attributes } = opener.cursor.open(batch);
         const work = marking.take(opener.cursor, from);
         pace.count(BATCH_WORK_BYTES);
@@ -407,7 +406,7 @@ export class Round {
     if (this.#isClosed) return "the server is stopping";
     // A full disk also ends the term of a leader.
     if (code === "RESOURCE_EXHAUSTED") return undefined;
-    if (!this.#leads) return "the leader has changed";
+    if (!this.#leads) return "the term of the leader has ended";
     const isSame = basisOf(this.#deps.log.topics, this.of) === this.#basis;
     const isDeleted = this.#copyId !== undefined && this.#deps.log.topics.unfinishedCopy === undefined;
     if (isSame && !isDeleted && code !== "CANCELLED") return undefined;

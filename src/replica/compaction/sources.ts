@@ -1,5 +1,6 @@
 /** Reads the batches that a round takes its records from. */
 import {
+  AssertionError,
   batchCodec,
   ProglogError,
   RecordCursor,
@@ -17,6 +18,17 @@ const UNDECODABLE: ReadonlySet<string> = new Set([
   "UNSUPPORTED_COMPRESSION",
 ]);
 
+/** A batch takes as long as this number of bytes, beside its records. */
+export const BATCH_WORK_BYTES = 1_024;
+/** Decompressing and validating a byte takes as long as reading this number. */
+const INFLATED_WORK_BYTES = 2;
+
+/** Compaction runs in the background, so errors of the disk or a lack of memory must not end the server. */
+export function problemOf(caught: unknown): ProglogError {
+  if (caught instanceof AssertionError) throw caught;
+  return ProglogError.from(caught);
+}
+
 export function isUndecodable(error: unknown): error is ProglogError {
   return error instanceof ProglogError && UNDECODABLE.has(error.code);
 }
@@ -30,24 +42,28 @@ export async function* batchesIn(
   { from, to }: OffsetRange,
   pace: Pick<Pace, "readBytes">,
 ): AsyncGenerator<readonly FoundBatch[], void> {
-  const read = (offset: number): Promise<FoundBatch[]> | undefined => {
+  /** `share` is that of the bytes in the work: small batches make a read take longer. */
+  const read = (offset: number, share: number): Promise<FoundBatch[]> | undefined => {
     if (offset >= to) return undefined;
-    const reading = records.readFound(offset, { maxBytes: pace.readBytes, limitOffset: to });
+    const maxBytes = Math.ceil(pace.readBytes * share);
+    const reading = records.readFound(offset, { maxBytes, limitOffset: to });
     // It is awaited later.
     reading.catch(() => undefined);
     return reading;
   };
   let offset = from;
-  let next = read(offset);
+  let next = read(offset, 1 / 8);
   try {
     while (next !== undefined) {
       const found = await next;
       if (found.length === 0) throw missing(offset);
+      let bytes = 0;
       for (const each of found) {
         if (each.from > offset) throw missing(offset);
         offset = each.to;
+        bytes += each.batch.length;
       }
-      next = read(offset);
+      next = read(offset, bytes / (bytes + found.length * BATCH_WORK_BYTES));
       yield found;
     }
   } finally {
@@ -63,9 +79,11 @@ function missing(offset: number): ProglogError {
 export class Opener {
   readonly cursor: RecordCursor = new RecordCursor({ inflate: () => this.#records });
   readonly #codecs: CompactionCodecs | undefined;
+  readonly #pace: Pace;
   #records: Uint8Array = new Uint8Array(0);
 
-  constructor(codecs: CompactionCodecs | undefined) {
+  constructor(codecs: CompactionCodecs | undefined, pace: Pace) {
+    this.#pace = pace;
     this.#codecs = codecs;
   }
 
@@ -78,15 +96,17 @@ export class Opener {
   async inflate(batch: Uint8Array): Promise<void> {
     if (this.#codecs === undefined) throw unsupportedCompression(batchCodec(batch));
     this.#records = await this.#codecs.inflate(batch);
+    this.#pace.count(INFLATED_WORK_BYTES * this.#records.length);
   }
 
   /**
    * Throws `BATCH_TOO_LARGE` if a record of the decompressed batch cannot be in a copy. Topics accept three
    * codecs without a look at the records, and these can compress better than gzip.
    */
-  async checkSizes(batch: Uint8Array, pace: Pace): Promise<void> {
+  async checkSizes(batch: Uint8Array): Promise<void> {
     if (this.#records.length <= limits.copiedRecordBytesMax) return;
     const { cursor } = this;
+    const pace = this.#pace;
     cursor.open(batch);
     while (cursor.next()) {
       const bytes = cursor.contentEnd - cursor.contentStart;
