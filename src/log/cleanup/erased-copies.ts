@@ -1,4 +1,4 @@
-import { isEmptiedBatch, ProglogError } from "../../base/index.ts";
+import { COMPACTION_LEVEL, isEmptiedBatch, ProglogError } from "../../base/index.ts";
 import { eraseRecords } from "../format/erased-batch.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
@@ -9,14 +9,20 @@ import { Erasures } from "../topics/erasures.ts";
 import type { KnownErasure } from "../topics/erasures.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
 
+export interface ErasedCopiesDeps {
+  readonly segments: SegmentList;
+  readonly table: TopicTable;
+  /** Sealed segments in which earlier searches have found no copy, with their `life` at that time. */
+  readonly withoutCopies: WeakMap<Segment, number>;
+}
+
 /**
  * One search for erased records in the copies that compaction has made. No table remembers former
  * copies, but their batches stay on the disk like other removed ones, and name their origin. So this
  * looks at each topic in a segment's index that is no topic of clients now.
  */
 export class ErasedCopies {
-  readonly #segments: SegmentList;
-  readonly #table: TopicTable;
+  readonly #deps: ErasedCopiesDeps;
   readonly #sought: ReadonlySet<KnownErasure>;
   readonly #ranges = new Erasures();
   /** The index of the last erasure. A copy that begins after an erasure does not get its content. */
@@ -28,11 +34,10 @@ export class ErasedCopies {
   /** The origins of the topics that were seen; undefined for one that is no copy. */
   readonly #origins = new Map<number, PartitionId | undefined>();
 
-  constructor(segments: SegmentList, table: TopicTable, erasures: readonly KnownErasure[]) {
-    this.#segments = segments;
-    this.#table = table;
+  constructor(deps: ErasedCopiesDeps, erasures: readonly KnownErasure[]) {
+    this.#deps = deps;
     // A leader can commit entries before it has written them.
-    const written = erasures.filter(({ index }) => index < segments.active.end.index);
+    const written = erasures.filter(({ index }) => index < deps.segments.active.end.index);
     this.#sought = new Set(written);
     for (const erasure of written) this.#ranges.add(erasure);
     this.#nextIndex = written.reduce((first, { topicId }) => Math.min(first, topicId), Infinity);
@@ -40,7 +45,7 @@ export class ErasedCopies {
   }
 
   get isOver(): boolean {
-    return Math.max(this.#nextIndex, this.#segments.first.firstIndex) >= this.#endIndex;
+    return Math.max(this.#nextIndex, this.#deps.segments.first.firstIndex) >= this.#endIndex;
   }
 
   /** Whether this search has shown that no copy has the content. */
@@ -53,7 +58,8 @@ export class ErasedCopies {
    * again, and passes it if it is among the `failed` ones.
    */
   async look(failed: ReadonlySet<Segment>): Promise<Segment | undefined> {
-    const segment = this.#segments.forIndex(this.#nextIndex) ?? this.#segments.first;
+    const { segments } = this.#deps;
+    const segment = segments.forIndex(this.#nextIndex) ?? segments.first;
     const { index: end } = segment.end;
     if (await segment.reading(() => this.#hasContent(segment))) {
       if (!failed.has(segment)) return segment;
@@ -65,10 +71,15 @@ export class ErasedCopies {
   }
 
   async #hasContent(segment: Segment): Promise<boolean> {
-    for (const topicId of await segment.topicIds()) {
-      const mayBeCopy = topicId < this.#endIndex && this.#table.withId(topicId) === undefined;
-      if (mayBeCopy && (await this.#copyHasContent(segment, topicId))) return true;
-    }
+    const { segments, table, withoutCopies } = this.#deps;
+    const { life } = segment;
+    const next = segments.after(segment);
+    const isBeforeCopies = next !== undefined && next.head.featureLevel < COMPACTION_LEVEL;
+    if (isBeforeCopies || withoutCopies.get(segment) === life) return false;
+    const ids = (await segment.topicIds()).filter((id) => table.withId(id) === undefined);
+    for (const id of ids) if (await this.#copyHasContent(segment, id)) return true;
+    const hasCopies = ids.some((id) => this.#origins.get(id) !== undefined);
+    if (next !== undefined && !hasCopies) withoutCopies.set(segment, life);
     return false;
   }
 

@@ -36,7 +36,7 @@ class Round {
   readonly unfinished = new Set<KnownErasure>();
   /** Segments that could not be rewritten. */
   readonly failed = new Set<Segment>();
-  /** It comes first. Erasures that are committed meanwhile stay pending until the next round. */
+  /** It comes last. Erasures that are committed meanwhile stay pending until the next round. */
   copies: ErasedCopies | undefined;
 
   offsetOf(erasure: KnownErasure): number {
@@ -52,6 +52,7 @@ export class ErasedSegments {
   readonly #deps: ErasedSegmentsDeps;
   #clean = new WeakSet<KnownErasure>();
   #round = new Round();
+  readonly #withoutCopies = new WeakMap<Segment, number>();
 
   constructor(deps: ErasedSegmentsDeps) {
     this.#deps = deps;
@@ -83,7 +84,7 @@ export class ErasedSegments {
   /** Whether this round has looked at everything. */
   get isRoundOver(): boolean {
     const round = this.#round;
-    if (round.copies?.isOver === false) return false;
+    if (round.copies?.isOver !== true) return false;
     return this.#all.every((each) => this.#clean.has(each) || round.offsetOf(each) >= each.to);
   }
 
@@ -91,16 +92,7 @@ export class ErasedSegments {
   async next(isTimeUp: () => boolean): Promise<Segment | undefined> {
     const round = this.#round;
     const clean = this.#clean;
-    const { segments, committed } = this.#deps;
-    const copies = (round.copies ??= new ErasedCopies(
-      segments,
-      committed.table,
-      this.#all.filter((each) => !clean.has(each) && this.#mayBeCopied(each)),
-    ));
-    while (!copies.isOver) {
-      const segment = await copies.look(round.failed);
-      if (segment !== undefined || isTimeUp()) return segment;
-    }
+    const copied: KnownErasure[] = [];
     for (const erasure of [...this.#all]) {
       if (clean.has(erasure)) continue;
       while (round.offsetOf(erasure) < erasure.to) {
@@ -108,8 +100,19 @@ export class ErasedSegments {
         if (segment !== undefined) return segment;
         if (isTimeUp()) return undefined;
       }
-      const mayBeInCopy = this.#mayBeCopied(erasure) && !copies.isClean(erasure);
-      if (!round.unfinished.has(erasure) && !mayBeInCopy) clean.add(erasure);
+      if (this.#mayBeCopied(erasure)) copied.push(erasure);
+      else if (!round.unfinished.has(erasure)) clean.add(erasure);
+    }
+    const { segments, committed } = this.#deps;
+    const deps = { segments, table: committed.table, withoutCopies: this.#withoutCopies };
+    const copies = (round.copies ??= new ErasedCopies(deps, copied));
+    for (let looks = 0; !copies.isOver; looks++) {
+      if (looks > 0 && isTimeUp()) return undefined;
+      const segment = await copies.look(round.failed);
+      if (segment !== undefined) return segment;
+    }
+    for (const erasure of copied) {
+      if (!round.unfinished.has(erasure) && copies.isClean(erasure)) clean.add(erasure);
     }
     return undefined;
   }
