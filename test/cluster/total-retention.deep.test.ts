@@ -3,9 +3,11 @@ import assert from "node:assert/strict";
 import { readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import type { TestContext } from "node:test";
 import kafkajs from "kafkajs";
 import type { Agent } from "../../src/agent/index.ts";
 import { systemClock } from "../../src/base/index.ts";
+import { connect } from "../../src/client/index.ts";
 import * as limits from "../support/limits.ts";
 import { startCluster, until } from "../support/cluster.ts";
 import { runCli } from "../support/server.ts";
@@ -22,6 +24,11 @@ function bytesOnDisk({ dataDir }: Agent): number {
   return stores.reduce((sum, name) => sum + sizeOf(name), 0);
 }
 
+function firstIndexOf({ dataDir }: Agent): number {
+  const names = readdirSync(join(dataDir, "logs", "default"));
+  return Math.min(...names.flatMap((name) => parseInt(name) || []));
+}
+
 /** The group `billing` commits the first record of `quiet`, and leaves. */
 async function consumeFirstRecord({ kafkaAddress = "" }: Agent): Promise<void> {
   const kafka = new kafkajs.Kafka({ brokers: [kafkaAddress], logLevel: kafkajs.logLevel.NOTHING });
@@ -33,7 +40,7 @@ async function consumeFirstRecord({ kafkaAddress = "" }: Agent): Promise<void> {
   await consumer.disconnect();
 }
 
-test("the oldest records of all topics leave the disks; groups, topics and producers stay", async (t) => {
+function hurryRetention(t: TestContext): void {
   const after = systemClock.after.bind(systemClock);
   t.mock.method(systemClock, "after", (ms: number, task: () => void) => {
     // Time limits of the same length must stay.
@@ -41,6 +48,10 @@ test("the oldest records of all topics leave the disks; groups, topics and produ
       ms === limits.retentionIntervalMs && /Retention\.start/.test(new Error().stack ?? "");
     return after(isPass ? 20 : ms, task);
   });
+}
+
+test("the oldest records of all topics leave the disks; groups, topics and producers stay", async (t) => {
+  hurryRetention(t);
   const servers = await startCluster(t, 3, {
     settings: { segmentBytes: SEGMENT_BYTES, retentionTotalBytes: TOTAL_BYTES, kafkaGroupDelay: 0 },
     // The fourth one has no coordinator for members.
@@ -68,10 +79,6 @@ test("the oldest records of all topics leave the disks; groups, topics and produ
     // Followers have other segment boundaries.
     const isSmall = (agent: Agent): boolean =>
       bytesOnDisk(agent) <= TOTAL_BYTES + (agent === leader ? 0 : 2 * SEGMENT_BYTES);
-    const firstIndexOf = ({ dataDir }: Agent): number =>
-      Math.min(
-        ...readdirSync(join(dataDir, "logs", "default")).flatMap((name) => parseInt(name) || []),
-      );
     await until(
       () => servers.agents.every((agent) => isSmall(agent) && firstIndexOf(agent) > roundIndex),
       () =>
@@ -107,4 +114,34 @@ test("the oldest records of all topics leave the disks; groups, topics and produ
     status.stdout,
     /^all topics: 4 with 5 partitions, \d+ bytes, limited to 131072 bytes/m,
   );
+});
+
+test("a quiet compacted topic keeps its keys, and does not keep the old segments", async (t) => {
+  hurryRetention(t);
+  const sizes = { segmentBytes: SEGMENT_BYTES, retentionTotalBytes: TOTAL_BYTES };
+  const servers = await startCluster(t, 1, { settings: { ...sizes, compactionInterval: 20 } });
+  const leader = await servers.untilLed();
+  const { replica } = leader;
+  for (const name of ["compact", "compact,delete"]) {
+    const [topic, settings] = [name.replace(",", "-"), { "cleanup.policy": name }];
+    await replica.changeTopic({ kind: "create", name: topic, settings });
+    for (const [at, key] of ["a", "b", "a"].entries()) {
+      const record = { key: Buffer.from(key), value: Buffer.from(`${key}${at}`) };
+      await replica.append(record, { to: { topic, partition: 0 } });
+    }
+  }
+  // The second time, there is only a copy to move.
+  for (let round = 0; round < 2; round++) {
+    const { lastIndex } = replica.status;
+    for (let at = 0; at < 50; at++) await replica.append({ value });
+    await until(() => firstIndexOf(leader) > lastIndex, "the old segments stay", 20_000);
+  }
+  await using client = connect(leader.rpcAddress);
+  const valuesOf = async (topic: string): Promise<string[]> => {
+    const values: string[] = [];
+    for await (const record of client.topic(topic).records()) values.push(record.text());
+    return values;
+  };
+  assert.deepEqual(await valuesOf("compact"), ["b1", "a2"]);
+  assert.deepEqual(await valuesOf("compact-delete"), []);
 });

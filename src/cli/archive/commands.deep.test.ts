@@ -12,7 +12,7 @@ import { isRoot, skipUnless } from "../../../test/support/require.ts";
 import { runCli, succeeds } from "../../../test/support/server.ts";
 import { refuse, reply, startMockS3 } from "../../archive/testing/mock-s3.ts";
 import { PRODUCE } from "../../kafka/messages/index.ts";
-import { startTestServer, type TestServer } from "../../testing/index.ts";
+import { startTestServer, type TestServer, type TestServerOptions } from "../../testing/index.ts";
 import type { Host } from "../host.ts";
 import { main } from "../program.ts";
 import { locationWords } from "./archive-work.ts";
@@ -21,8 +21,8 @@ const DAY_MS = 86_400_000;
 const ORDERS = ["0", "1", "2", "3", "4"];
 
 /** A server whose topic `orders` has five records, and paths in a folder of the test. */
-async function setUp(t: TestContext) {
-  const server = await startTestServer({ topics: ["orders"] });
+async function setUp(t: TestContext, settings: TestServerOptions["settings"] = {}) {
+  const server = await startTestServer({ topics: ["orders"], settings });
   t.after(() => server.close());
   const folder = makeFolder(t);
   const at = (name: string): string => join(folder, name);
@@ -160,6 +160,32 @@ describe("backup and restore", () => {
     );
     assert.equal((await runCli(["log", "import", "-a", server.address], { env, input })).code, 0);
     assert.equal((await recordsOf(server, "orders")).length, ORDERS.length);
+  });
+
+  test("a compacted topic comes back as it was before or after a round", async (t) => {
+    const { server, at, env, run, json } = await setUp(t, { compactionInterval: 10 });
+    const client = server.client();
+    await run("topic", "create", "prices");
+    for (const value of ["a1", "b1", "a2", "c1", "c2"])
+      await client.topic("prices").produce({ key: value.charAt(0), value });
+    const { index: before } = await json("backup", at("backup"));
+    await run("topic", "set", "prices", "--compact", "--set", "max.compaction.lag.ms=1");
+    const isCompacted = async (): Promise<boolean> =>
+      (await client.describeTopic("prices")).partitions[0]?.compaction?.waitingFrom === 5;
+    await until(isCompacted, "no round ends");
+    const { index: after } = await json("backup", at("backup"));
+    await run("topic", "delete", "prices");
+    await run("backup", at("backup"));
+    for (const [name, index, records] of [
+      ["before", before, ["0:a1", "1:b1", "2:a2", "3:c1", "4:c2"]],
+      ["after", after, ["0:b1", "1:a2", "2:c2"]],
+    ] as const) {
+      await run("restore", at("backup"), "--data-dir", at(name), "--to-index", String(index));
+      const input = await run("log", "export", at(name), "--topic", "prices", "--partition", "all");
+      const imported = await runCli(["log", "import", "-a", server.address, "-t", name], { env, input });
+      assert.equal(imported.code, 0, imported.stderr);
+      assert.deepEqual(await recordsOf(server, name), records);
+    }
   });
 
   test("--retention deletes the records that only an earlier time needs", async (t) => {
