@@ -5,7 +5,10 @@ import type { RecordHeader } from "../records/append.ts";
 import type { ValueReader } from "../records/value.ts";
 
 export interface TableOptions {
-  /** The table ends with `RESOURCE_EXHAUSTED` if it needs more memory. Default: 256 MiB. */
+  /**
+   * The table ends with `RESOURCE_EXHAUSTED` if it needs more memory. Default: 256 MiB. While it loads
+   * again, it also has its former rows.
+   */
   readonly bytesMax?: number | undefined;
   /**
    * Gets records that cannot be used, lost connections, and the error that ends the table. Default: a

@@ -38,9 +38,12 @@ export async function tableOf<Value>(
 }
 
 async function endsOf(calls: Calls, log: string, signal: AbortSignal): Promise<TopicEnds> {
-  const topic = log === DEFAULT_TOPIC ? undefined : await describeTopic(calls, log, { signal });
+  const [length, topic] = await Promise.all([
+    calls.counts.forRead(log, { signal, consistency: "linearizable" }),
+    log === DEFAULT_TOPIC ? undefined : describeTopic(calls, log, { signal }),
+  ]);
   const offsets = await Promise.all(
-    Array.from({ length: topic?.partitions.length ?? 1 }, (_, partition) =>
+    Array.from({ length }, (_, partition) =>
       new PartitionReader(calls, { log, partition }).offsetsOfOneServer({ signal }, true),
     ),
   );
