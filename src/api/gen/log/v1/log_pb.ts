@@ -15,7 +15,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file log/v1/log.proto.
  */
 export const file_log_v1_log: GenFile = /*@__PURE__*/
-  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0iuwEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCEISChBfZXhwZWN0ZWRfb2Zmc2V0IkQKDFByb2R1Y2VHcm91cBIKCgJpZBgBIAEoBBIoCghyZXF1ZXN0cxgCIAMoCzIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdCJIChJQcm9kdWNlR3JvdXBSZXN1bHQSCgoCaWQYASABKAQSJgoHcmVzdWx0cxgCIAMoCzIVLmxvZy52MS5Qcm9kdWNlUmVzdWx0ImAKDVByb2R1Y2VSZXN1bHQSKQoIcmVzcG9uc2UYASABKAsyFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlEg4KBnN0YXR1cxgCIAEoDBIUCgxub3RfYXBwZW5kZWQYAyABKAgibQoPUHJvZHVjZVJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIMCgR0ZXJtGAogASgEEhQKDHRpbWVzdGFtcF9tcxgLIAEoAxIRCglkdXBsaWNhdGUYDCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQi6AEKDkNvbnN1bWVSZXF1ZXN0Eg4KBm9mZnNldBgBIAEoBBILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSFwoKbWluX29mZnNldBgMIAEoBEgAiAEBEhMKC21heF9yZWNvcmRzGA0gASgEEhEKCW1heF9ieXRlcxgOIAEoBBIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg0KC19taW5fb2Zmc2V0IjEKD0NvbnN1bWVSZXNwb25zZRIeCgZyZWNvcmQYAiABKAsyDi5sb2cudjEuUmVjb3JkIhMKEUdldFNlcnZlcnNSZXF1ZXN0Iq8BCgZTZXJ2ZXISCgoCaWQYASABKAkSEAoIcnBjX2FkZHIYAiABKAkSEQoJaXNfbGVhZGVyGAMgASgIEhoKBHJvbGUYCiABKA4yDC5sb2cudjEuUm9sZRIbCg5oaWdoX3dhdGVybWFyaxgLIAEoBEgAiAEBEhEKCWh0dHBfYWRkchgMIAEoCRIVCg1mc3luY19yZWxheGVkGA0gASgIQhEKD19oaWdoX3dhdGVybWFyayJXChJHZXRTZXJ2ZXJzUmVzcG9uc2USHwoHc2VydmVycxgBIAMoCzIOLmxvZy52MS5TZXJ2ZXISEgoKY2x1c3Rlcl9pZBgKIAEoCRIMCgR0ZXJtGAsgASgEIrQBChNQcm9kdWNlQmF0Y2hSZXF1ZXN0Eg0KBWJhdGNoGAEgASgMEgsKA2xvZxgKIAEoCRIcCg9leHBlY3RlZF9vZmZzZXQYCyABKARIAIgBARIRCglwYXJ0aXRpb24YFCABKA0SDgoGY3JlYXRlGBUgASgIEiwKB3NldmVyYWwYHiADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdEISChBfZXhwZWN0ZWRfb2Zmc2V0Ir8BChRQcm9kdWNlQmF0Y2hSZXNwb25zZRITCgtiYXNlX29mZnNldBgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKA0SDAoEdGVybRgDIAEoBBIRCglkdXBsaWNhdGUYBCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQSLQoHc2V2ZXJhbBgeIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZRIXCg9hY2NlcHRzX3NldmVyYWwYHyABKAgiQgoRUHJvZHVjZUFsbFJlcXVlc3QSLQoIcmVxdWVzdHMYASADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdCJFChJQcm9kdWNlQWxsUmVzcG9uc2USLwoJcmVzcG9uc2VzGAEgAygLMhwubG9nLnYxLlByb2R1Y2VCYXRjaFJlc3BvbnNlIl0KCVBhcnRpdGlvbhIOCgZsb3dlc3QYASABKAQSDAoEbmV4dBgCIAEoBBISCgpzaXplX2J5dGVzGAMgASgEEhMKBnN0YWJsZRgEIAEoBEgAiAEBQgkKB19zdGFibGUiqAEKBVRvcGljEgwKBG5hbWUYASABKAkSCgoCaWQYAiABKAkSLQoIc2V0dGluZ3MYAyADKAsyGy5sb2cudjEuVG9waWMuU2V0dGluZ3NFbnRyeRIlCgpwYXJ0aXRpb25zGAQgAygLMhEubG9nLnYxLlBhcnRpdGlvbhovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiQQoRTGlzdFRvcGljc1JlcXVlc3QSDgoGcHJlZml4GAEgASgJEg0KBWFmdGVyGAIgASgJEg0KBWxpbWl0GAMgASgNIo8BChJMaXN0VG9waWNzUmVzcG9uc2USHQoGdG9waWNzGAEgAygLMg0ubG9nLnYxLlRvcGljEgwKBG1vcmUYAiABKAgSGQoRcmVjbGFpbWFibGVfYnl0ZXMYAyABKAQSFwoPcmVjbGFpbWVkX2J5dGVzGAQgASgEEhgKEHBlbmRpbmdfZXJhc3VyZXMYBSABKA0iVAoUQ29uc3VtZUJhdGNoUmVzcG9uc2USDwoHYmF0Y2hlcxgBIAEoDBIWCg5oaWdoX3dhdGVybWFyaxgCIAEoBBITCgt0b3BpY19lcG9jaBgUIAEoBCIyChVDcmVhdGVQcm9kdWNlclJlcXVlc3QSDAoEbmFtZRgBIAEoCRILCgNsb2cYCiABKAkiMwoWQ3JlYXRlUHJvZHVjZXJSZXNwb25zZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoDSK3AQoRR2V0T2Zmc2V0c1JlcXVlc3QSGQoMdGltZXN0YW1wX21zGAEgASgDSACIAQESCwoDbG9nGAogASgJEigKC2NvbnNpc3RlbmN5GAsgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhEKCXBhcnRpdGlvbhgUIAEoDRITCgt0b3BpY19lcG9jaBgWIAEoBBIXCg90b3BpY19lcG9jaF9taW4YFyABKARCDwoNX3RpbWVzdGFtcF9tcyK9AQoSR2V0T2Zmc2V0c1Jlc3BvbnNlEg4KBmxvd2VzdBgBIAEoBBIMCgRuZXh0GAIgASgEEhkKDGF0X3RpbWVzdGFtcBgDIAEoBEgAiAEBEigKC2NvbnNpc3RlbmN5GAQgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhMKBnN0YWJsZRgFIAEoBEgBiAEBEhMKC3RvcGljX2Vwb2NoGBQgASgEQg8KDV9hdF90aW1lc3RhbXBCCQoHX3N0YWJsZSLpAQoLV29ya1JlcXVlc3QSDQoFZ3JvdXAYASABKAkSDgoGd29ya2VyGAIgASgJEhIKCnJlcXVlc3RfaWQYAyABKAkSIwoHcmVzdWx0cxgEIAMoCzISLmxvZy52MS5Xb3JrUmVzdWx0EhIKCm1heF9sZWFzZXMYBSABKA0SEwoLcnVuX3JlY29yZHMYBiABKA0SDwoHd2FpdF9tcxgHIAEoDRImCghzZXR0aW5ncxgIIAEoCzIULmxvZy52MS5Xb3JrU2V0dGluZ3MSCwoDbG9nGAogASgJEhMKC3RvcGljX2Vwb2NoGBYgASgEIpkECgxXb3JrU2V0dGluZ3MSLgoJZnJvbV9lZGdlGAEgASgOMhkubG9nLnYxLldvcmtTZXR0aW5ncy5FZGdlSAASGwoRZnJvbV90aW1lc3RhbXBfbXMYAiABKANIABI0Cgxmcm9tX29mZnNldHMYAyABKAsyHC5sb2cudjEuV29ya1NldHRpbmdzLk9mZnNldHNIABIpCgVvcmRlchgEIAEoDjIaLmxvZy52MS5Xb3JrU2V0dGluZ3MuT3JkZXISEgoIYXR0ZW1wdHMYBSABKA1IARIcChJ1bmxpbWl0ZWRfYXR0ZW1wdHMYBiABKAhIARIZCgxkZWxheV9tc19taW4YByABKA1IAogBARIZCgxkZWxheV9tc19tYXgYCCABKA1IA4gBARIVCghsZWFzZV9tcxgJIAEoDUgEiAEBGhoKB09mZnNldHMSDwoHb2Zmc2V0cxgBIAMoBCIkCgRFZGdlEg4KCkVER0VfU1RBUlQQABIMCghFREdFX0VORBABIlIKBU9yZGVyEhUKEU9SREVSX1VOU1BFQ0lGSUVEEAASDQoJT1JERVJfS0VZEAESEwoPT1JERVJfUEFSVElUSU9OEAISDgoKT1JERVJfTk9ORRADQgYKBGZyb21CDwoNYXR0ZW1wdF9saW1pdEIPCg1fZGVsYXlfbXNfbWluQg8KDV9kZWxheV9tc19tYXhCCwoJX2xlYXNlX21zIrYCCgpXb3JrUmVzdWx0Eg0KBWxlYXNlGAEgASgJEg4KBm9mZnNldBgCIAEoBBIrCgdvdXRjb21lGAMgASgOMhoubG9nLnYxLldvcmtSZXN1bHQuT3V0Y29tZRIVCghkZWxheV9tcxgEIAEoDUgAiAEBEg0KBWVycm9yGAUgASgJEiMKB291dHB1dHMYBiADKAsyEi5sb2cudjEuV29ya091dHB1dCKDAQoHT3V0Y29tZRIXChNPVVRDT01FX1VOU1BFQ0lGSUVEEAASEAoMT1VUQ09NRV9ET05FEAESEAoMT1VUQ09NRV9GQUlMEAISEgoOT1VUQ09NRV9SRUpFQ1QQAxITCg9PVVRDT01FX1JFTEVBU0UQBBISCg5PVVRDT01FX0VYVEVORBAFQgsKCV9kZWxheV9tcyJfCgpXb3JrT3V0cHV0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhYKCXBhcnRpdGlvbhgUIAEoDUgAiAEBQgwKCl9wYXJ0aXRpb24ifQoMV29ya1Jlc3BvbnNlEh0KBmxlYXNlcxgBIAMoCzINLmxvZy52MS5MZWFzZRIkCgdyZWZ1c2VkGAIgAygLMhMubG9nLnYxLldvcmtSZWZ1c2FsEhMKC2xhZ19yZWNvcmRzGAMgASgEEhMKC3RvcGljX2Vwb2NoGBQgASgEImoKBUxlYXNlEg0KBWxlYXNlGAEgASgJEg0KBXRvcGljGAIgASgJEhEKCXBhcnRpdGlvbhgDIAEoDRIPCgdhdHRlbXB0GAQgASgNEh8KB3JlY29yZHMYBSADKAsyDi5sb2cudjEuUmVjb3JkIp4BCgtXb3JrUmVmdXNhbBINCgVsZWFzZRgBIAEoCRIMCgRjb2RlGAIgASgJEg8KB21lc3NhZ2UYAyABKAkSMQoHZGV0YWlscxgEIAMoCzIgLmxvZy52MS5Xb3JrUmVmdXNhbC5EZXRhaWxzRW50cnkaLgoMRGV0YWlsc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEi2AQKDVNlYXJjaFJlcXVlc3QSDAoEdGV4dBgBIAEoCRITCgtpZ25vcmVfY2FzZRgCIAEoCBIrCgZmaWVsZHMYAyADKA4yGy5sb2cudjEuU2VhcmNoUmVxdWVzdC5GaWVsZBIpCgRmcm9tGAQgASgLMhsubG9nLnYxLlNlYXJjaFJlcXVlc3QuQm91bmQSJwoCdG8YBSABKAsyGy5sb2cudjEuU2VhcmNoUmVxdWVzdC5Cb3VuZBIUCgxuZXdlc3RfZmlyc3QYBiABKAgSEwoLbWF4X3JlY29yZHMYByABKA0SGAoQbWF4X3JlY29yZF9ieXRlcxgIIAEoDRILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSEQoJcGFydGl0aW9uGBQgASgNEhMKC3RvcGljX2Vwb2NoGBYgASgEEhYKDmFsbF9wYXJ0aXRpb25zGBggASgIGpMBCgVCb3VuZBIpCgRlZGdlGAEgASgOMhkubG9nLnYxLldvcmtTZXR0aW5ncy5FZGdlSAASEAoGb2Zmc2V0GAIgASgESAASFgoMdGltZXN0YW1wX21zGAMgASgDSAASLwoHb2Zmc2V0cxgEIAEoCzIcLmxvZy52MS5Xb3JrU2V0dGluZ3MuT2Zmc2V0c0gAQgQKAmF0IlEKBUZpZWxkEhUKEUZJRUxEX1VOU1BFQ0lGSUVEEAASDQoJRklFTERfS0VZEAESDwoLRklFTERfVkFMVUUQAhIRCg1GSUVMRF9IRUFERVJTEAMipgIKDlNlYXJjaFJlc3BvbnNlEiQKB3JlY29yZHMYASADKAsyEy5sb2cudjEuRm91bmRSZWNvcmQSDAoEZnJvbRgCIAMoBBIKCgJ0bxgDIAMoBBILCgNlbmQYBCADKAQSEAoIc2VhcmNoZWQYBSABKAQSEQoJcmVtYWluaW5nGAYgASgEEg8KB2RlbGV0ZWQYByABKAQSMAoKc3RvcHBlZF9ieRgIIAEoDjIcLmxvZy52MS5TZWFyY2hSZXNwb25zZS5MaW1pdBITCgt0b3BpY19lcG9jaBgUIAEoBCJKCgVMaW1pdBIOCgpMSU1JVF9OT05FEAASEAoMTElNSVRfQU5TV0VSEAESDwoLTElNSVRfQllURVMQAhIOCgpMSU1JVF9USU1FEAMicQoLRm91bmRSZWNvcmQSHgoGcmVjb3JkGAEgASgLMg4ubG9nLnYxLlJlY29yZBIRCglwYXJ0aXRpb24YAiABKA0SEgoKc2l6ZV9ieXRlcxgDIAEoBBILCgNjdXQYBCABKAgSDgoGZXJhc2VkGAUgASgIKioKC0NvbnNpc3RlbmN5EgkKBVNUQUxFEAASEAoMTElORUFSSVpBQkxFEAEqHgoEUm9sZRIJCgVWT1RFUhAAEgsKB0xFQVJORVIQATKVCAoDTG9nEjwKB1Byb2R1Y2USFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QaFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlIgASPAoHQ29uc3VtZRIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBoXLmxvZy52MS5Db25zdW1lUmVzcG9uc2UiABJECg1Db25zdW1lU3RyZWFtEhYubG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhcubG9nLnYxLkNvbnN1bWVSZXNwb25zZSIAMAESRgoNUHJvZHVjZVN0cmVhbRIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdBoXLmxvZy52MS5Qcm9kdWNlUmVzcG9uc2UiACgBMAESRQoKR2V0U2VydmVycxIZLmxvZy52MS5HZXRTZXJ2ZXJzUmVxdWVzdBoaLmxvZy52MS5HZXRTZXJ2ZXJzUmVzcG9uc2UiABJRCg5Qcm9kdWNlQmF0Y2hlcxIbLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXF1ZXN0GhwubG9nLnYxLlByb2R1Y2VCYXRjaFJlc3BvbnNlIgAoATABEkoKDkNvbnN1bWVCYXRjaGVzEhYubG9nLnYxLkNvbnN1bWVSZXF1ZXN0GhwubG9nLnYxLkNvbnN1bWVCYXRjaFJlc3BvbnNlIgAwARJRCg5DcmVhdGVQcm9kdWNlchIdLmxvZy52MS5DcmVhdGVQcm9kdWNlclJlcXVlc3QaHi5sb2cudjEuQ3JlYXRlUHJvZHVjZXJSZXNwb25zZSIAEkUKCkdldE9mZnNldHMSGS5sb2cudjEuR2V0T2Zmc2V0c1JlcXVlc3QaGi5sb2cudjEuR2V0T2Zmc2V0c1Jlc3BvbnNlIgASRwoNUHJvZHVjZUdyb3VwcxIULmxvZy52MS5Qcm9kdWNlR3JvdXAaGi5sb2cudjEuUHJvZHVjZUdyb3VwUmVzdWx0IgAoATABEkUKClByb2R1Y2VBbGwSGS5sb2cudjEuUHJvZHVjZUFsbFJlcXVlc3QaGi5sb2cudjEuUHJvZHVjZUFsbFJlc3BvbnNlIgASRQoKTGlzdFRvcGljcxIZLmxvZy52MS5MaXN0VG9waWNzUmVxdWVzdBoaLmxvZy52MS5MaXN0VG9waWNzUmVzcG9uc2UiABIzCgRXb3JrEhMubG9nLnYxLldvcmtSZXF1ZXN0GhQubG9nLnYxLldvcmtSZXNwb25zZSIAEj0KCldvcmtTdHJlYW0SEy5sb2cudjEuV29ya1JlcXVlc3QaFC5sb2cudjEuV29ya1Jlc3BvbnNlIgAoATABEjkKBlNlYXJjaBIVLmxvZy52MS5TZWFyY2hSZXF1ZXN0GhYubG9nLnYxLlNlYXJjaFJlc3BvbnNlIgBiBnByb3RvMw");
+  fileDesc("ChBsb2cvdjEvbG9nLnByb3RvEgZsb2cudjEiOAoGSGVhZGVyEgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoDBISCgpudWxsX3ZhbHVlGAMgASgIIqgBCgZSZWNvcmQSDQoFdmFsdWUYASABKAwSDgoGb2Zmc2V0GAIgASgEEgwKBHRlcm0YAyABKAQSDAoEdHlwZRgEIAEoDRIQCgNrZXkYCiABKAxIAIgBARIfCgdoZWFkZXJzGAsgAygLMg4ubG9nLnYxLkhlYWRlchIUCgx0aW1lc3RhbXBfbXMYDCABKAMSEgoKbnVsbF92YWx1ZRgNIAEoCEIGCgRfa2V5IjwKDVByb2R1Y2VyU3RhbXASCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0SEAoIc2VxdWVuY2UYAyABKA0iuwEKDlByb2R1Y2VSZXF1ZXN0Eh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSCwoDbG9nGAogASgJEhwKD2V4cGVjdGVkX29mZnNldBgLIAEoBEgAiAEBEicKCHByb2R1Y2VyGAwgASgLMhUubG9nLnYxLlByb2R1Y2VyU3RhbXASEQoJcGFydGl0aW9uGBQgASgNEg4KBmNyZWF0ZRgVIAEoCEISChBfZXhwZWN0ZWRfb2Zmc2V0IkQKDFByb2R1Y2VHcm91cBIKCgJpZBgBIAEoBBIoCghyZXF1ZXN0cxgCIAMoCzIWLmxvZy52MS5Qcm9kdWNlUmVxdWVzdCJIChJQcm9kdWNlR3JvdXBSZXN1bHQSCgoCaWQYASABKAQSJgoHcmVzdWx0cxgCIAMoCzIVLmxvZy52MS5Qcm9kdWNlUmVzdWx0ImAKDVByb2R1Y2VSZXN1bHQSKQoIcmVzcG9uc2UYASABKAsyFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlEg4KBnN0YXR1cxgCIAEoDBIUCgxub3RfYXBwZW5kZWQYAyABKAgibQoPUHJvZHVjZVJlc3BvbnNlEg4KBm9mZnNldBgBIAEoBBIMCgR0ZXJtGAogASgEEhQKDHRpbWVzdGFtcF9tcxgLIAEoAxIRCglkdXBsaWNhdGUYDCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQi6AEKDkNvbnN1bWVSZXF1ZXN0Eg4KBm9mZnNldBgBIAEoBBILCgNsb2cYCiABKAkSKAoLY29uc2lzdGVuY3kYCyABKA4yEy5sb2cudjEuQ29uc2lzdGVuY3kSFwoKbWluX29mZnNldBgMIAEoBEgAiAEBEhMKC21heF9yZWNvcmRzGA0gASgEEhEKCW1heF9ieXRlcxgOIAEoBBIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg0KC19taW5fb2Zmc2V0IjEKD0NvbnN1bWVSZXNwb25zZRIeCgZyZWNvcmQYAiABKAsyDi5sb2cudjEuUmVjb3JkIhMKEUdldFNlcnZlcnNSZXF1ZXN0Iq8BCgZTZXJ2ZXISCgoCaWQYASABKAkSEAoIcnBjX2FkZHIYAiABKAkSEQoJaXNfbGVhZGVyGAMgASgIEhoKBHJvbGUYCiABKA4yDC5sb2cudjEuUm9sZRIbCg5oaWdoX3dhdGVybWFyaxgLIAEoBEgAiAEBEhEKCWh0dHBfYWRkchgMIAEoCRIVCg1mc3luY19yZWxheGVkGA0gASgIQhEKD19oaWdoX3dhdGVybWFyayJXChJHZXRTZXJ2ZXJzUmVzcG9uc2USHwoHc2VydmVycxgBIAMoCzIOLmxvZy52MS5TZXJ2ZXISEgoKY2x1c3Rlcl9pZBgKIAEoCRIMCgR0ZXJtGAsgASgEIrQBChNQcm9kdWNlQmF0Y2hSZXF1ZXN0Eg0KBWJhdGNoGAEgASgMEgsKA2xvZxgKIAEoCRIcCg9leHBlY3RlZF9vZmZzZXQYCyABKARIAIgBARIRCglwYXJ0aXRpb24YFCABKA0SDgoGY3JlYXRlGBUgASgIEiwKB3NldmVyYWwYHiADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdEISChBfZXhwZWN0ZWRfb2Zmc2V0Ir8BChRQcm9kdWNlQmF0Y2hSZXNwb25zZRITCgtiYXNlX29mZnNldBgBIAEoBBIUCgxyZWNvcmRfY291bnQYAiABKA0SDAoEdGVybRgDIAEoBBIRCglkdXBsaWNhdGUYBCABKAgSEwoLdG9waWNfZXBvY2gYFCABKAQSLQoHc2V2ZXJhbBgeIAMoCzIcLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZRIXCg9hY2NlcHRzX3NldmVyYWwYHyABKAgiQgoRUHJvZHVjZUFsbFJlcXVlc3QSLQoIcmVxdWVzdHMYASADKAsyGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdCJFChJQcm9kdWNlQWxsUmVzcG9uc2USLwoJcmVzcG9uc2VzGAEgAygLMhwubG9nLnYxLlByb2R1Y2VCYXRjaFJlc3BvbnNlIo4BCglQYXJ0aXRpb24SDgoGbG93ZXN0GAEgASgEEgwKBG5leHQYAiABKAQSEgoKc2l6ZV9ieXRlcxgDIAEoBBITCgZzdGFibGUYBCABKARIAIgBARIvCgpjb21wYWN0aW9uGAUgASgLMhsubG9nLnYxLlBhcnRpdGlvbkNvbXBhY3Rpb25CCQoHX3N0YWJsZSKAAQoTUGFydGl0aW9uQ29tcGFjdGlvbhIPCgdyZWNvcmRzGAEgASgEEhQKDHdhaXRpbmdfZnJvbRgCIAEoBBIVCg13YWl0aW5nX2J5dGVzGAMgASgEEisKCmxhc3Rfcm91bmQYBCABKAsyFy5sb2cudjEuQ29tcGFjdGlvblJvdW5kImgKD0NvbXBhY3Rpb25Sb3VuZBIPCgd0aW1lX21zGAEgASgEEhQKDGtlcHRfcmVjb3JkcxgCIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYAyABKAQSFQoNcmVtb3ZlZF9ieXRlcxgEIAEoBCLgAQoFVG9waWMSDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoCRItCghzZXR0aW5ncxgDIAMoCzIbLmxvZy52MS5Ub3BpYy5TZXR0aW5nc0VudHJ5EiUKCnBhcnRpdGlvbnMYBCADKAsyES5sb2cudjEuUGFydGl0aW9uEh8KEmNvbXBhY3Rpb25fZW5hYmxlZBgFIAEoCEgAiAEBGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUIVChNfY29tcGFjdGlvbl9lbmFibGVkIkEKEUxpc3RUb3BpY3NSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRINCgVhZnRlchgCIAEoCRINCgVsaW1pdBgDIAEoDSKPAQoSTGlzdFRvcGljc1Jlc3BvbnNlEh0KBnRvcGljcxgBIAMoCzINLmxvZy52MS5Ub3BpYxIMCgRtb3JlGAIgASgIEhkKEXJlY2xhaW1hYmxlX2J5dGVzGAMgASgEEhcKD3JlY2xhaW1lZF9ieXRlcxgEIAEoBBIYChBwZW5kaW5nX2VyYXN1cmVzGAUgASgNIlQKFENvbnN1bWVCYXRjaFJlc3BvbnNlEg8KB2JhdGNoZXMYASABKAwSFgoOaGlnaF93YXRlcm1hcmsYAiABKAQSEwoLdG9waWNfZXBvY2gYFCABKAQiMgoVQ3JlYXRlUHJvZHVjZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSCwoDbG9nGAogASgJIjMKFkNyZWF0ZVByb2R1Y2VyUmVzcG9uc2USCgoCaWQYASABKAQSDQoFZXBvY2gYAiABKA0itwEKEUdldE9mZnNldHNSZXF1ZXN0EhkKDHRpbWVzdGFtcF9tcxgBIAEoA0gAiAEBEgsKA2xvZxgKIAEoCRIoCgtjb25zaXN0ZW5jeRgLIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRIRCglwYXJ0aXRpb24YFCABKA0SEwoLdG9waWNfZXBvY2gYFiABKAQSFwoPdG9waWNfZXBvY2hfbWluGBcgASgEQg8KDV90aW1lc3RhbXBfbXMivQEKEkdldE9mZnNldHNSZXNwb25zZRIOCgZsb3dlc3QYASABKAQSDAoEbmV4dBgCIAEoBBIZCgxhdF90aW1lc3RhbXAYAyABKARIAIgBARIoCgtjb25zaXN0ZW5jeRgEIAEoDjITLmxvZy52MS5Db25zaXN0ZW5jeRITCgZzdGFibGUYBSABKARIAYgBARITCgt0b3BpY19lcG9jaBgUIAEoBEIPCg1fYXRfdGltZXN0YW1wQgkKB19zdGFibGUi6QEKC1dvcmtSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg4KBndvcmtlchgCIAEoCRISCgpyZXF1ZXN0X2lkGAMgASgJEiMKB3Jlc3VsdHMYBCADKAsyEi5sb2cudjEuV29ya1Jlc3VsdBISCgptYXhfbGVhc2VzGAUgASgNEhMKC3J1bl9yZWNvcmRzGAYgASgNEg8KB3dhaXRfbXMYByABKA0SJgoIc2V0dGluZ3MYCCABKAsyFC5sb2cudjEuV29ya1NldHRpbmdzEgsKA2xvZxgKIAEoCRITCgt0b3BpY19lcG9jaBgWIAEoBCKZBAoMV29ya1NldHRpbmdzEi4KCWZyb21fZWRnZRgBIAEoDjIZLmxvZy52MS5Xb3JrU2V0dGluZ3MuRWRnZUgAEhsKEWZyb21fdGltZXN0YW1wX21zGAIgASgDSAASNAoMZnJvbV9vZmZzZXRzGAMgASgLMhwubG9nLnYxLldvcmtTZXR0aW5ncy5PZmZzZXRzSAASKQoFb3JkZXIYBCABKA4yGi5sb2cudjEuV29ya1NldHRpbmdzLk9yZGVyEhIKCGF0dGVtcHRzGAUgASgNSAESHAoSdW5saW1pdGVkX2F0dGVtcHRzGAYgASgISAESGQoMZGVsYXlfbXNfbWluGAcgASgNSAKIAQESGQoMZGVsYXlfbXNfbWF4GAggASgNSAOIAQESFQoIbGVhc2VfbXMYCSABKA1IBIgBARoaCgdPZmZzZXRzEg8KB29mZnNldHMYASADKAQiJAoERWRnZRIOCgpFREdFX1NUQVJUEAASDAoIRURHRV9FTkQQASJSCgVPcmRlchIVChFPUkRFUl9VTlNQRUNJRklFRBAAEg0KCU9SREVSX0tFWRABEhMKD09SREVSX1BBUlRJVElPThACEg4KCk9SREVSX05PTkUQA0IGCgRmcm9tQg8KDWF0dGVtcHRfbGltaXRCDwoNX2RlbGF5X21zX21pbkIPCg1fZGVsYXlfbXNfbWF4QgsKCV9sZWFzZV9tcyK2AgoKV29ya1Jlc3VsdBINCgVsZWFzZRgBIAEoCRIOCgZvZmZzZXQYAiABKAQSKwoHb3V0Y29tZRgDIAEoDjIaLmxvZy52MS5Xb3JrUmVzdWx0Lk91dGNvbWUSFQoIZGVsYXlfbXMYBCABKA1IAIgBARINCgVlcnJvchgFIAEoCRIjCgdvdXRwdXRzGAYgAygLMhIubG9nLnYxLldvcmtPdXRwdXQigwEKB091dGNvbWUSFwoTT1VUQ09NRV9VTlNQRUNJRklFRBAAEhAKDE9VVENPTUVfRE9ORRABEhAKDE9VVENPTUVfRkFJTBACEhIKDk9VVENPTUVfUkVKRUNUEAMSEwoPT1VUQ09NRV9SRUxFQVNFEAQSEgoOT1VUQ09NRV9FWFRFTkQQBUILCglfZGVsYXlfbXMiXwoKV29ya091dHB1dBIeCgZyZWNvcmQYASABKAsyDi5sb2cudjEuUmVjb3JkEgsKA2xvZxgKIAEoCRIWCglwYXJ0aXRpb24YFCABKA1IAIgBAUIMCgpfcGFydGl0aW9uIn0KDFdvcmtSZXNwb25zZRIdCgZsZWFzZXMYASADKAsyDS5sb2cudjEuTGVhc2USJAoHcmVmdXNlZBgCIAMoCzITLmxvZy52MS5Xb3JrUmVmdXNhbBITCgtsYWdfcmVjb3JkcxgDIAEoBBITCgt0b3BpY19lcG9jaBgUIAEoBCJqCgVMZWFzZRINCgVsZWFzZRgBIAEoCRINCgV0b3BpYxgCIAEoCRIRCglwYXJ0aXRpb24YAyABKA0SDwoHYXR0ZW1wdBgEIAEoDRIfCgdyZWNvcmRzGAUgAygLMg4ubG9nLnYxLlJlY29yZCKeAQoLV29ya1JlZnVzYWwSDQoFbGVhc2UYASABKAkSDAoEY29kZRgCIAEoCRIPCgdtZXNzYWdlGAMgASgJEjEKB2RldGFpbHMYBCADKAsyIC5sb2cudjEuV29ya1JlZnVzYWwuRGV0YWlsc0VudHJ5Gi4KDERldGFpbHNFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBItgECg1TZWFyY2hSZXF1ZXN0EgwKBHRleHQYASABKAkSEwoLaWdub3JlX2Nhc2UYAiABKAgSKwoGZmllbGRzGAMgAygOMhsubG9nLnYxLlNlYXJjaFJlcXVlc3QuRmllbGQSKQoEZnJvbRgEIAEoCzIbLmxvZy52MS5TZWFyY2hSZXF1ZXN0LkJvdW5kEicKAnRvGAUgASgLMhsubG9nLnYxLlNlYXJjaFJlcXVlc3QuQm91bmQSFAoMbmV3ZXN0X2ZpcnN0GAYgASgIEhMKC21heF9yZWNvcmRzGAcgASgNEhgKEG1heF9yZWNvcmRfYnl0ZXMYCCABKA0SCwoDbG9nGAogASgJEigKC2NvbnNpc3RlbmN5GAsgASgOMhMubG9nLnYxLkNvbnNpc3RlbmN5EhEKCXBhcnRpdGlvbhgUIAEoDRITCgt0b3BpY19lcG9jaBgWIAEoBBIWCg5hbGxfcGFydGl0aW9ucxgYIAEoCBqTAQoFQm91bmQSKQoEZWRnZRgBIAEoDjIZLmxvZy52MS5Xb3JrU2V0dGluZ3MuRWRnZUgAEhAKBm9mZnNldBgCIAEoBEgAEhYKDHRpbWVzdGFtcF9tcxgDIAEoA0gAEi8KB29mZnNldHMYBCABKAsyHC5sb2cudjEuV29ya1NldHRpbmdzLk9mZnNldHNIAEIECgJhdCJRCgVGaWVsZBIVChFGSUVMRF9VTlNQRUNJRklFRBAAEg0KCUZJRUxEX0tFWRABEg8KC0ZJRUxEX1ZBTFVFEAISEQoNRklFTERfSEVBREVSUxADIqYCCg5TZWFyY2hSZXNwb25zZRIkCgdyZWNvcmRzGAEgAygLMhMubG9nLnYxLkZvdW5kUmVjb3JkEgwKBGZyb20YAiADKAQSCgoCdG8YAyADKAQSCwoDZW5kGAQgAygEEhAKCHNlYXJjaGVkGAUgASgEEhEKCXJlbWFpbmluZxgGIAEoBBIPCgdkZWxldGVkGAcgASgEEjAKCnN0b3BwZWRfYnkYCCABKA4yHC5sb2cudjEuU2VhcmNoUmVzcG9uc2UuTGltaXQSEwoLdG9waWNfZXBvY2gYFCABKAQiSgoFTGltaXQSDgoKTElNSVRfTk9ORRAAEhAKDExJTUlUX0FOU1dFUhABEg8KC0xJTUlUX0JZVEVTEAISDgoKTElNSVRfVElNRRADInEKC0ZvdW5kUmVjb3JkEh4KBnJlY29yZBgBIAEoCzIOLmxvZy52MS5SZWNvcmQSEQoJcGFydGl0aW9uGAIgASgNEhIKCnNpemVfYnl0ZXMYAyABKAQSCwoDY3V0GAQgASgIEg4KBmVyYXNlZBgFIAEoCCoqCgtDb25zaXN0ZW5jeRIJCgVTVEFMRRAAEhAKDExJTkVBUklaQUJMRRABKh4KBFJvbGUSCQoFVk9URVIQABILCgdMRUFSTkVSEAEylQgKA0xvZxI8CgdQcm9kdWNlEhYubG9nLnYxLlByb2R1Y2VSZXF1ZXN0GhcubG9nLnYxLlByb2R1Y2VSZXNwb25zZSIAEjwKB0NvbnN1bWUSFi5sb2cudjEuQ29uc3VtZVJlcXVlc3QaFy5sb2cudjEuQ29uc3VtZVJlc3BvbnNlIgASRAoNQ29uc3VtZVN0cmVhbRIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBoXLmxvZy52MS5Db25zdW1lUmVzcG9uc2UiADABEkYKDVByb2R1Y2VTdHJlYW0SFi5sb2cudjEuUHJvZHVjZVJlcXVlc3QaFy5sb2cudjEuUHJvZHVjZVJlc3BvbnNlIgAoATABEkUKCkdldFNlcnZlcnMSGS5sb2cudjEuR2V0U2VydmVyc1JlcXVlc3QaGi5sb2cudjEuR2V0U2VydmVyc1Jlc3BvbnNlIgASUQoOUHJvZHVjZUJhdGNoZXMSGy5sb2cudjEuUHJvZHVjZUJhdGNoUmVxdWVzdBocLmxvZy52MS5Qcm9kdWNlQmF0Y2hSZXNwb25zZSIAKAEwARJKCg5Db25zdW1lQmF0Y2hlcxIWLmxvZy52MS5Db25zdW1lUmVxdWVzdBocLmxvZy52MS5Db25zdW1lQmF0Y2hSZXNwb25zZSIAMAESUQoOQ3JlYXRlUHJvZHVjZXISHS5sb2cudjEuQ3JlYXRlUHJvZHVjZXJSZXF1ZXN0Gh4ubG9nLnYxLkNyZWF0ZVByb2R1Y2VyUmVzcG9uc2UiABJFCgpHZXRPZmZzZXRzEhkubG9nLnYxLkdldE9mZnNldHNSZXF1ZXN0GhoubG9nLnYxLkdldE9mZnNldHNSZXNwb25zZSIAEkcKDVByb2R1Y2VHcm91cHMSFC5sb2cudjEuUHJvZHVjZUdyb3VwGhoubG9nLnYxLlByb2R1Y2VHcm91cFJlc3VsdCIAKAEwARJFCgpQcm9kdWNlQWxsEhkubG9nLnYxLlByb2R1Y2VBbGxSZXF1ZXN0GhoubG9nLnYxLlByb2R1Y2VBbGxSZXNwb25zZSIAEkUKCkxpc3RUb3BpY3MSGS5sb2cudjEuTGlzdFRvcGljc1JlcXVlc3QaGi5sb2cudjEuTGlzdFRvcGljc1Jlc3BvbnNlIgASMwoEV29yaxITLmxvZy52MS5Xb3JrUmVxdWVzdBoULmxvZy52MS5Xb3JrUmVzcG9uc2UiABI9CgpXb3JrU3RyZWFtEhMubG9nLnYxLldvcmtSZXF1ZXN0GhQubG9nLnYxLldvcmtSZXNwb25zZSIAKAEwARI5CgZTZWFyY2gSFS5sb2cudjEuU2VhcmNoUmVxdWVzdBoWLmxvZy52MS5TZWFyY2hSZXNwb25zZSIAYgZwcm90bzM");
 
 /**
  * @generated from message log.v1.Header
@@ -656,6 +656,13 @@ export type Partition = Message<"log.v1.Partition"> & {
    * @generated from field: optional uint64 stable = 4;
    */
   stable?: bigint | undefined;
+
+  /**
+   * Set if the topic has the policy `compact`, or if the partition was compacted before.
+   *
+   * @generated from field: log.v1.PartitionCompaction compaction = 5;
+   */
+  compaction?: PartitionCompaction | undefined;
 };
 
 /**
@@ -664,6 +671,76 @@ export type Partition = Message<"log.v1.Partition"> & {
  */
 export const PartitionSchema: GenMessage<Partition> = /*@__PURE__*/
   messageDesc(file_log_v1_log, 17);
+
+/**
+ * @generated from message log.v1.PartitionCompaction
+ */
+export type PartitionCompaction = Message<"log.v1.PartitionCompaction"> & {
+  /**
+   * The records that the partition has now, in part by an estimate.
+   *
+   * @generated from field: uint64 records = 1;
+   */
+  records: bigint;
+
+  /**
+   * The first offset that no round has covered, and the approximate size of the records from there on.
+   *
+   * @generated from field: uint64 waiting_from = 2;
+   */
+  waitingFrom: bigint;
+
+  /**
+   * @generated from field: uint64 waiting_bytes = 3;
+   */
+  waitingBytes: bigint;
+
+  /**
+   * @generated from field: log.v1.CompactionRound last_round = 4;
+   */
+  lastRound?: CompactionRound | undefined;
+};
+
+/**
+ * Describes the message log.v1.PartitionCompaction.
+ * Use `create(PartitionCompactionSchema)` to create a new message.
+ */
+export const PartitionCompactionSchema: GenMessage<PartitionCompaction> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 18);
+
+/**
+ * @generated from message log.v1.CompactionRound
+ */
+export type CompactionRound = Message<"log.v1.CompactionRound"> & {
+  /**
+   * When it took effect, in milliseconds since 1970.
+   *
+   * @generated from field: uint64 time_ms = 1;
+   */
+  timeMs: bigint;
+
+  /**
+   * @generated from field: uint64 kept_records = 2;
+   */
+  keptRecords: bigint;
+
+  /**
+   * @generated from field: uint64 removed_records = 3;
+   */
+  removedRecords: bigint;
+
+  /**
+   * @generated from field: uint64 removed_bytes = 4;
+   */
+  removedBytes: bigint;
+};
+
+/**
+ * Describes the message log.v1.CompactionRound.
+ * Use `create(CompactionRoundSchema)` to create a new message.
+ */
+export const CompactionRoundSchema: GenMessage<CompactionRound> = /*@__PURE__*/
+  messageDesc(file_log_v1_log, 19);
 
 /**
  * @generated from message log.v1.Topic
@@ -690,6 +767,13 @@ export type Topic = Message<"log.v1.Topic"> & {
    * @generated from field: repeated log.v1.Partition partitions = 4;
    */
   partitions: Partition[];
+
+  /**
+   * Set if `cleanup.policy` has `compact`. If it is true, `settings` omits `compaction.enabled`.
+   *
+   * @generated from field: optional bool compaction_enabled = 5;
+   */
+  compactionEnabled?: boolean | undefined;
 };
 
 /**
@@ -697,7 +781,7 @@ export type Topic = Message<"log.v1.Topic"> & {
  * Use `create(TopicSchema)` to create a new message.
  */
 export const TopicSchema: GenMessage<Topic> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 18);
+  messageDesc(file_log_v1_log, 20);
 
 /**
  * @generated from message log.v1.ListTopicsRequest
@@ -730,7 +814,7 @@ export type ListTopicsRequest = Message<"log.v1.ListTopicsRequest"> & {
  * Use `create(ListTopicsRequestSchema)` to create a new message.
  */
 export const ListTopicsRequestSchema: GenMessage<ListTopicsRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 19);
+  messageDesc(file_log_v1_log, 21);
 
 /**
  * @generated from message log.v1.ListTopicsResponse
@@ -775,7 +859,7 @@ export type ListTopicsResponse = Message<"log.v1.ListTopicsResponse"> & {
  * Use `create(ListTopicsResponseSchema)` to create a new message.
  */
 export const ListTopicsResponseSchema: GenMessage<ListTopicsResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 20);
+  messageDesc(file_log_v1_log, 22);
 
 /**
  * @generated from message log.v1.ConsumeBatchResponse
@@ -805,7 +889,7 @@ export type ConsumeBatchResponse = Message<"log.v1.ConsumeBatchResponse"> & {
  * Use `create(ConsumeBatchResponseSchema)` to create a new message.
  */
 export const ConsumeBatchResponseSchema: GenMessage<ConsumeBatchResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 21);
+  messageDesc(file_log_v1_log, 23);
 
 /**
  * @generated from message log.v1.CreateProducerRequest
@@ -830,7 +914,7 @@ export type CreateProducerRequest = Message<"log.v1.CreateProducerRequest"> & {
  * Use `create(CreateProducerRequestSchema)` to create a new message.
  */
 export const CreateProducerRequestSchema: GenMessage<CreateProducerRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 22);
+  messageDesc(file_log_v1_log, 24);
 
 /**
  * @generated from message log.v1.CreateProducerResponse
@@ -852,7 +936,7 @@ export type CreateProducerResponse = Message<"log.v1.CreateProducerResponse"> & 
  * Use `create(CreateProducerResponseSchema)` to create a new message.
  */
 export const CreateProducerResponseSchema: GenMessage<CreateProducerResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 23);
+  messageDesc(file_log_v1_log, 25);
 
 /**
  * @generated from message log.v1.GetOffsetsRequest
@@ -894,7 +978,7 @@ export type GetOffsetsRequest = Message<"log.v1.GetOffsetsRequest"> & {
  * Use `create(GetOffsetsRequestSchema)` to create a new message.
  */
 export const GetOffsetsRequestSchema: GenMessage<GetOffsetsRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 24);
+  messageDesc(file_log_v1_log, 26);
 
 /**
  * @generated from message log.v1.GetOffsetsResponse
@@ -946,7 +1030,7 @@ export type GetOffsetsResponse = Message<"log.v1.GetOffsetsResponse"> & {
  * Use `create(GetOffsetsResponseSchema)` to create a new message.
  */
 export const GetOffsetsResponseSchema: GenMessage<GetOffsetsResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 25);
+  messageDesc(file_log_v1_log, 27);
 
 /**
  * @generated from message log.v1.WorkRequest
@@ -1028,7 +1112,7 @@ export type WorkRequest = Message<"log.v1.WorkRequest"> & {
  * Use `create(WorkRequestSchema)` to create a new message.
  */
 export const WorkRequestSchema: GenMessage<WorkRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 26);
+  messageDesc(file_log_v1_log, 28);
 
 /**
  * `from` and `order` are stored with a new group. The others apply to the leases and results of
@@ -1116,7 +1200,7 @@ export type WorkSettings = Message<"log.v1.WorkSettings"> & {
  * Use `create(WorkSettingsSchema)` to create a new message.
  */
 export const WorkSettingsSchema: GenMessage<WorkSettings> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 27);
+  messageDesc(file_log_v1_log, 29);
 
 /**
  * One for each partition.
@@ -1135,7 +1219,7 @@ export type WorkSettings_Offsets = Message<"log.v1.WorkSettings.Offsets"> & {
  * Use `create(WorkSettings_OffsetsSchema)` to create a new message.
  */
 export const WorkSettings_OffsetsSchema: GenMessage<WorkSettings_Offsets> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 27, 0);
+  messageDesc(file_log_v1_log, 29, 0);
 
 /**
  * @generated from enum log.v1.WorkSettings.Edge
@@ -1161,7 +1245,7 @@ export type WorkSettings_Edge = (typeof WorkSettings_Edge)[keyof typeof WorkSett
  * Describes the enum log.v1.WorkSettings.Edge.
  */
 export const WorkSettings_EdgeSchema: GenEnum<WorkSettings_Edge> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 27, 0);
+  enumDesc(file_log_v1_log, 29, 0);
 
 /**
  * Which records wait for each other.
@@ -1203,7 +1287,7 @@ export type WorkSettings_Order = (typeof WorkSettings_Order)[keyof typeof WorkSe
  * Describes the enum log.v1.WorkSettings.Order.
  */
 export const WorkSettings_OrderSchema: GenEnum<WorkSettings_Order> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 27, 1);
+  enumDesc(file_log_v1_log, 29, 1);
 
 /**
  * @generated from message log.v1.WorkResult
@@ -1251,7 +1335,7 @@ export type WorkResult = Message<"log.v1.WorkResult"> & {
  * Use `create(WorkResultSchema)` to create a new message.
  */
 export const WorkResultSchema: GenMessage<WorkResult> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 28);
+  messageDesc(file_log_v1_log, 30);
 
 /**
  * What happened to the record at `offset`. The records of the lease below it are done.
@@ -1313,7 +1397,7 @@ export type WorkResult_Outcome = (typeof WorkResult_Outcome)[keyof typeof WorkRe
  * Describes the enum log.v1.WorkResult.Outcome.
  */
 export const WorkResult_OutcomeSchema: GenEnum<WorkResult_Outcome> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 28, 0);
+  enumDesc(file_log_v1_log, 30, 0);
 
 /**
  * A record that is appended together with its result, and therefore once.
@@ -1346,7 +1430,7 @@ export type WorkOutput = Message<"log.v1.WorkOutput"> & {
  * Use `create(WorkOutputSchema)` to create a new message.
  */
 export const WorkOutputSchema: GenMessage<WorkOutput> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 29);
+  messageDesc(file_log_v1_log, 31);
 
 /**
  * @generated from message log.v1.WorkResponse
@@ -1380,7 +1464,7 @@ export type WorkResponse = Message<"log.v1.WorkResponse"> & {
  * Use `create(WorkResponseSchema)` to create a new message.
  */
 export const WorkResponseSchema: GenMessage<WorkResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 30);
+  messageDesc(file_log_v1_log, 32);
 
 /**
  * @generated from message log.v1.Lease
@@ -1425,7 +1509,7 @@ export type Lease = Message<"log.v1.Lease"> & {
  * Use `create(LeaseSchema)` to create a new message.
  */
 export const LeaseSchema: GenMessage<Lease> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 31);
+  messageDesc(file_log_v1_log, 33);
 
 /**
  * A result that was not applied as it was sent. The worker no longer has the lease.
@@ -1461,7 +1545,7 @@ export type WorkRefusal = Message<"log.v1.WorkRefusal"> & {
  * Use `create(WorkRefusalSchema)` to create a new message.
  */
 export const WorkRefusalSchema: GenMessage<WorkRefusal> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 32);
+  messageDesc(file_log_v1_log, 34);
 
 /**
  * @generated from message log.v1.SearchRequest
@@ -1552,7 +1636,7 @@ export type SearchRequest = Message<"log.v1.SearchRequest"> & {
  * Use `create(SearchRequestSchema)` to create a new message.
  */
 export const SearchRequestSchema: GenMessage<SearchRequest> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 33);
+  messageDesc(file_log_v1_log, 35);
 
 /**
  * A place in each searched partition.
@@ -1599,7 +1683,7 @@ export type SearchRequest_Bound = Message<"log.v1.SearchRequest.Bound"> & {
  * Use `create(SearchRequest_BoundSchema)` to create a new message.
  */
 export const SearchRequest_BoundSchema: GenMessage<SearchRequest_Bound> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 33, 0);
+  messageDesc(file_log_v1_log, 35, 0);
 
 /**
  * @generated from enum log.v1.SearchRequest.Field
@@ -1639,7 +1723,7 @@ export type SearchRequest_Field = (typeof SearchRequest_Field)[keyof typeof Sear
  * Describes the enum log.v1.SearchRequest.Field.
  */
 export const SearchRequest_FieldSchema: GenEnum<SearchRequest_Field> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 33, 0);
+  enumDesc(file_log_v1_log, 35, 0);
 
 /**
  * Lists have one offset for each searched partition.
@@ -1708,7 +1792,7 @@ export type SearchResponse = Message<"log.v1.SearchResponse"> & {
  * Use `create(SearchResponseSchema)` to create a new message.
  */
 export const SearchResponseSchema: GenMessage<SearchResponse> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 34);
+  messageDesc(file_log_v1_log, 36);
 
 /**
  * @generated from enum log.v1.SearchResponse.Limit
@@ -1748,7 +1832,7 @@ export type SearchResponse_Limit = (typeof SearchResponse_Limit)[keyof typeof Se
  * Describes the enum log.v1.SearchResponse.Limit.
  */
 export const SearchResponse_LimitSchema: GenEnum<SearchResponse_Limit> = /*@__PURE__*/
-  enumDesc(file_log_v1_log, 34, 0);
+  enumDesc(file_log_v1_log, 36, 0);
 
 /**
  * @generated from message log.v1.FoundRecord
@@ -1789,7 +1873,7 @@ export type FoundRecord = Message<"log.v1.FoundRecord"> & {
  * Use `create(FoundRecordSchema)` to create a new message.
  */
 export const FoundRecordSchema: GenMessage<FoundRecord> = /*@__PURE__*/
-  messageDesc(file_log_v1_log, 35);
+  messageDesc(file_log_v1_log, 37);
 
 /**
  * @generated from enum log.v1.Consistency
