@@ -1,4 +1,3 @@
-import { setFlagsFromString } from "node:v8";
 import { silentObserver } from "../base/index.ts";
 import type { ArchiveStatus, ProglogError } from "../base/index.ts";
 import type { Profile } from "../gossip/index.ts";
@@ -357,18 +356,4 @@ function startsAs({ startJoinAddrs, bootstrapExpect, dataDir }: AgentConfig) {
 /** How many servers create a cluster together. With `--bootstrap`, this server does so alone. */
 function expectedBy({ bootstrap, bootstrapExpect }: AgentConfig): number {
   return bootstrap ? 1 : bootstrapExpect;
-}
-
-/** The heap may grow by this share of the live data, to four times its size. V8 chooses the same if marking is fast. */
-const HEAP_GROWING_PERCENT = 300;
-
-/**
- * Lets the heap grow to four times the live data between two garbage collections. V8 counts the bytes of buffers, but
- * chooses the growth by the allocation rate of objects, which is low in a server. By default it would mark 20 MB of
- * objects for each 20 MB of appended data, forty times a second, which costs more than all other work.
- *
- * This changes the whole process, so only a process that runs nothing but a server should call it.
- */
-export function letHeapGrow(): void {
-  setFlagsFromString(`--heap-growing-percent=${HEAP_GROWING_PERCENT}`);
 }

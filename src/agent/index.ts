@@ -27,7 +27,8 @@
  *
  * Signals, exit codes and messages for people belong to the command line (`cli/`).
  */
-export { type Agent, type AgentOptions, letHeapGrow, startAgent } from "./agent.ts";
+export { letHeapGrow } from "../log/index.ts";
+export { type Agent, type AgentOptions, startAgent } from "./agent.ts";
 export {
   restoreDataDirectory,
   type RestoreDirectoryOptions,

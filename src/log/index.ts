@@ -143,3 +143,4 @@ export {
   transactionRowBytes,
   type TransactionTable,
 } from "./topics/transaction-table.ts";
+export { letHeapGrow } from "./heap-growth.ts";

@@ -4,7 +4,15 @@ import { dirname, join, resolve } from "node:path";
 import { assert, type Clock, printable, ProglogError } from "../../base/index.ts";
 import { giveToOwner, ownersDisk, realDisk, syncDirectory } from "../../log/index.ts";
 import { bodyOf, checkedChunks } from "./body.ts";
-import { errnoOf, FILE_MODE, fileChunks, fileError, rangeIn, unlessMissing } from "./files.ts";
+import {
+  errnoOf,
+  FILE_MODE,
+  fileChunks,
+  fileError,
+  rangeIn,
+  unlessMissing,
+  writeChunks,
+} from "./files.ts";
 import { partialFileAgeMsMax, replacedReadsMax } from "./limits.ts";
 import type {
   CallOptions,
@@ -241,7 +249,7 @@ export class DirectoryStore implements ObjectStore {
       const file = await fs.open(partial, "wx", FILE_MODE);
       try {
         await giveToOwner(file.fd, this.#root);
-        for await (const chunk of checkedChunks(key, body, signal)) await file.writeFile(chunk);
+        await writeChunks(file, checkedChunks(key, body, signal));
         await file.datasync();
       } finally {
         await file.close();

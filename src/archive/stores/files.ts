@@ -1,7 +1,8 @@
 /** What the stores on a file system share. */
 import { open } from "node:fs/promises";
+import type { FileHandle } from "node:fs/promises";
 import { isError, printable, ProglogError } from "../../base/index.ts";
-import { fileChunkBytes } from "./limits.ts";
+import { fileChunkBytes, fileWriteBytes } from "./limits.ts";
 import type { GetOptions } from "./object-store.ts";
 import { throwIfAborted } from "./retry.ts";
 
@@ -81,4 +82,27 @@ export async function* fileChunks(
   } catch (error) {
     throw fileError(location, error);
   }
+}
+
+/** Gathers chunks, because each write must wait for a turn of the event loop, which a backup keeps busy. */
+export async function writeChunks(
+  file: FileHandle,
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<void> {
+  let gathered: Uint8Array[] = [];
+  let gatheredBytes = 0;
+  const write = async (): Promise<void> => {
+    const { bytesWritten } = await file.writev(gathered);
+    // A full disk cuts a write short, and only the next write reports it.
+    if (bytesWritten < gatheredBytes)
+      await file.writeFile(Buffer.concat(gathered).subarray(bytesWritten));
+    gathered = [];
+    gatheredBytes = 0;
+  };
+  for await (const chunk of chunks) {
+    gathered.push(chunk);
+    gatheredBytes += chunk.length;
+    if (gatheredBytes >= fileWriteBytes) await write();
+  }
+  if (gatheredBytes > 0) await write();
 }

@@ -10,6 +10,7 @@ import {
 import type { BackupSource, BackupSummary, TarOutput } from "../../archive/index.ts";
 import { ProglogError, systemClock } from "../../base/index.ts";
 import type { ClusterClient } from "../../client/index.ts";
+import { letHeapGrow } from "../../log/index.ts";
 import {
   addStoreOptions,
   locationOf,
@@ -71,6 +72,7 @@ async function backUp(
       "a tar file is not written to a terminal: redirect standard output, or give FILE.tar";
     throw new ProglogError("INVALID_ARGUMENT", message);
   }
+  if (context.ownsProcess) letHeapGrow();
   const whenInterrupted = isTar
     ? "No backup was made: run the command again"
     : "Earlier backups are intact: run the command again to continue";
