@@ -16,12 +16,20 @@ const record = (key: string, value: string | Uint8Array = "v".repeat(100)): Reco
   key: Buffer.from(key),
   value: Buffer.from(value),
 });
-const plain = (...keys: string[]): Uint8Array => encodeBatch(keys.map((key) => record(key)), { nowMs: 1 });
+const plain = (...keys: string[]): Uint8Array =>
+  encodeBatch(
+    keys.map((key) => record(key)),
+    { nowMs: 1 },
+  );
 
 /** A server that compacts these batches by itself. */
 async function compacting(t: TestContext, batches: readonly Uint8Array[]) {
   const heard = hearing();
-  const settings = { compactionInterval: 10, compactionBytesPerSecond: 0, healthPort: "auto" } as const;
+  const settings = {
+    compactionInterval: 10,
+    compactionBytesPerSecond: 0,
+    healthPort: "auto",
+  } as const;
   const agent = await startServer(t, settings, { observer: heard.observer });
   const { replica } = agent;
   await replica.changeTopic({ kind: "create", name: TO.topic });
@@ -29,14 +37,18 @@ async function compacting(t: TestContext, batches: readonly Uint8Array[]) {
   await replica.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE });
   const records = replica.recordsAt(TO) ?? assert.fail();
   const copy = async (): Promise<{ offsets: number[]; codecs: number[] }> => {
-    const read = await records.readBatches(0, { maxBytes: 1e7, limitOffset: records.ownLowestOffset });
+    const read = await records.readBatches(0, {
+      maxBytes: 1e7,
+      limitOffset: records.ownLowestOffset,
+    });
     const offsets: number[] = [];
     for (const batch of read) {
       for (const cursor = await openBatch(batch); cursor.next();) offsets.push(cursor.offset);
     }
     return { offsets, codecs: read.map(batchCodec) };
   };
-  const compactedTo = (offset: number) => heard.told("compaction.finished", (fields) => fields["end_offset"] === offset);
+  const compactedTo = (offset: number) =>
+    heard.told("compaction.finished", (fields) => fields["end_offset"] === offset);
   return { agent, heard, copy, compactedTo };
 }
 
@@ -58,7 +70,11 @@ test("a server compacts batches of every codec into gzip, and counts the round",
 
 test("rounds end before a batch that cannot be decoded, until it is erased", async (t) => {
   const broken = withCount(packed([record("a"), record("b")]), 3);
-  const { agent, heard, copy, compactedTo } = await compacting(t, [plain("a", "a"), broken, plain("a")]);
+  const { agent, heard, copy, compactedTo } = await compacting(t, [
+    plain("a", "a"),
+    broken,
+    plain("a"),
+  ]);
   const { fields } = await heard.told("compaction.stopped");
   assert.match(`${fields["code"]} ${fields["reason"]}`, /^CORRUPT_BATCH .* at offset 2, /);
   assert.deepEqual((await copy()).offsets, [1]);
@@ -70,7 +86,10 @@ test("rounds end before a batch that cannot be decoded, until it is erased", asy
 test("a record above the size of a batch is copied if gzip makes it fit, and else ends the round", async (t) => {
   // These repetitions are within the window of lz4, and beyond that of gzip.
   const repeated = Buffer.alloc(2_200_000, randomBytes(40_000));
-  const batches = [packed([record("a"), record("a", Buffer.alloc(3_000_000))]), packed([record("a", repeated)])];
+  const batches = [
+    packed([record("a"), record("a", Buffer.alloc(3_000_000))]),
+    packed([record("a", repeated)]),
+  ];
   const { heard, copy } = await compacting(t, batches);
   const { fields } = await heard.told("compaction.stopped");
   assert.equal(fields["code"], "BATCH_TOO_LARGE");

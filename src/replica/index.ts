@@ -47,7 +47,11 @@ export type { BootstrapState, Outcome, Proposal, Waiting } from "./bootstrap.ts"
 export { leaderTarget } from "./appends/checks.ts";
 export { type AppendGate, ClusterLog, type ClusterLogOptions } from "./cluster-log.ts";
 export { type Compaction, loadCompaction } from "./compaction/compaction.ts";
-export type { CompactionCodecs, CompactionLimits, CompactionOptions } from "./compaction/options.ts";
+export type {
+  CompactionCodecs,
+  CompactionLimits,
+  CompactionOptions,
+} from "./compaction/options.ts";
 export type { PeerMessage, RaftEnvelope } from "../raft/index.ts";
 export type { Peers } from "./dependencies.ts";
 export { ProducerTable } from "./producers/producers.ts";

@@ -145,7 +145,10 @@ export const DEFINITIONS: readonly Definition[] = [
 
   // Compaction.
   gauge("compaction_dirty_bytes", "Records of compacted topics that wait for a round."),
-  gauge("compaction_oldest_due_seconds", "On the leader: how long the oldest due round has waited."),
+  gauge(
+    "compaction_oldest_due_seconds",
+    "On the leader: how long the oldest due round has waited.",
+  ),
   counter("compaction_rounds_total", "On the leader: rounds, by outcome.", ["outcome"]),
   counter("compaction_removed_records_total", "On the leader: records that rounds have removed."),
   counter("compaction_removed_bytes_total", "On the leader: bytes that rounds have removed."),

@@ -22,7 +22,13 @@ await loadCompaction();
 const RESERVE_BYTES = 1e6;
 const TO = { topic: "prices", partition: 0 };
 /** Each record is a batch of the copy, and takes about ten milliseconds. Only tests start rounds. */
-const SLOW = { intervalMs: 1e9, retryMs: 50, stepBytes: 1_024, batchBytesMax: 64, bytesPerSecond: 10_000 };
+const SLOW = {
+  intervalMs: 1e9,
+  retryMs: 50,
+  stepBytes: 1_024,
+  batchBytesMax: 64,
+  bytesPerSecond: 10_000,
+};
 
 interface RigOptions extends CompactionOptions {
   readonly replicas?: number;
@@ -33,7 +39,10 @@ interface RigOptions extends CompactionOptions {
 /** "k=v" is a record, "k" a tombstone, and "=v" has no key. */
 function recordOf(text: string): RecordInput {
   const [key = "", value] = text.split("=");
-  return { key: key === "" ? null : bytesOf(key), value: value === undefined ? null : bytesOf(value) };
+  return {
+    key: key === "" ? null : bytesOf(key),
+    value: value === undefined ? null : bytesOf(value),
+  };
 }
 
 class Rig implements AsyncDisposable {
@@ -42,15 +51,31 @@ class Rig implements AsyncDisposable {
   cluster!: Cluster;
   leader!: Server;
 
-  static async start({ replicas = 1, settings, olderServers, limits, memory }: RigOptions = {}): Promise<Rig> {
+  static async start({
+    replicas = 1,
+    settings,
+    olderServers,
+    limits,
+    memory,
+  }: RigOptions = {}): Promise<Rig> {
     const rig = new Rig();
-    const gauge = (name: string, value: number | undefined): void => void rig.gauges.set(name, value);
+    const gauge = (name: string, value: number | undefined): void =>
+      void rig.gauges.set(name, value);
     const observer = { ...rig.heard.observer, gauge };
     const compaction = { limits: { ...SLOW, ...limits }, memory };
     const log = { freeBytesMin: RESERVE_BYTES };
-    rig.cluster = await Cluster.start({ replicas, compaction, log, replica: { observer, olderServers } });
+    rig.cluster = await Cluster.start({
+      replicas,
+      compaction,
+      log,
+      replica: { observer, olderServers },
+    });
     rig.leader = await rig.cluster.leader();
-    const create = { kind: "create", name: TO.topic, settings: { ...COMPACT_AT_ONCE, ...settings } } as const;
+    const create = {
+      kind: "create",
+      name: TO.topic,
+      settings: { ...COMPACT_AT_ONCE, ...settings },
+    } as const;
     await rig.cluster.wait(rig.leader.running.changeTopic(create));
     return rig;
   }
@@ -65,7 +90,9 @@ class Rig implements AsyncDisposable {
   }
 
   set(settings: TopicSettings): Promise<void> {
-    return this.cluster.wait(this.leader.running.changeTopic({ kind: "set", name: TO.topic, settings }));
+    return this.cluster.wait(
+      this.leader.running.changeTopic({ kind: "set", name: TO.topic, settings }),
+    );
   }
 
   async look(afterMs = 3): Promise<void> {
@@ -80,7 +107,9 @@ class Rig implements AsyncDisposable {
     const looked = running.compaction.look();
     const id = running.recordsAt(TO) ?? assert.fail();
     await this.cluster.until(() =>
-      phase === "marking" ? running.compaction.isRunningOn(id) : (running.topicTable.unfinishedCopy?.nextOffset ?? 0) > 0,
+      phase === "marking"
+        ? running.compaction.isRunningOn(id)
+        : (running.topicTable.unfinishedCopy?.nextOffset ?? 0) > 0,
     );
     assert.equal(this.leader.opened.topics.unfinishedCopy === undefined, phase === "marking");
     await work();
@@ -95,7 +124,8 @@ class Rig implements AsyncDisposable {
       const options = { maxBytes: 1e6, limitOffset: records.stableOffset };
       for (const { batch, to } of await records.readFound(from, options)) {
         for (const { offset, key, value } of decodeBatch(batch)) {
-          if (offset >= from) texts.push(`${offset}:${textOf(key)}${value === null ? "" : `=${textOf(value)}`}`);
+          if (offset >= from)
+            texts.push(`${offset}:${textOf(key)}${value === null ? "" : `=${textOf(value)}`}`);
         }
         from = to;
       }
@@ -107,7 +137,8 @@ class Rig implements AsyncDisposable {
   events(field = "code"): string[] {
     const own = this.heard.events.filter(({ event }) => event.startsWith("compaction."));
     this.heard.forget();
-    const text = (event: string, fields: Fields): string => `${event.slice(11)} ${fields[field] ?? ""}`;
+    const text = (event: string, fields: Fields): string =>
+      `${event.slice(11)} ${fields[field] ?? ""}`;
     return own.map(({ event, fields }) => text(event, fields).trim());
   }
 
@@ -166,7 +197,9 @@ test("a round gives its memory to clients that need it, and is repeated", async 
   const memory = new Meter({ bytesMax: 20_000 });
   await using rig = await Rig.start({ memory });
   await rig.write(...TWICE);
-  const clients = Array.from({ length: 4 }, () => memory.open(() => assert.fail("a client was cut")));
+  const clients = Array.from({ length: 4 }, () =>
+    memory.open(() => assert.fail("a client was cut")),
+  );
   await rig.during("copying", () => clients.map((client) => client.hold(4_000)));
   assert.deepEqual([rig.events(), await rig.read()], [["stopped RESOURCE_EXHAUSTED"], ALL]);
   for (const client of clients) client.close();
@@ -238,7 +271,9 @@ test("aborted and open records replace nothing, and a round ends before an open 
   await using rig = await Rig.start();
   const { running } = rig.leader;
   const id = { transactionalId: "t" };
-  let producer = await rig.cluster.wait(running.transactions.init({ ...id, timeoutMs: 60_000 }, {}));
+  let producer = await rig.cluster.wait(
+    running.transactions.init({ ...id, timeoutMs: 60_000 }, {}),
+  );
   const send = (text: string): Promise<unknown> => {
     const batch = encodeBatch([recordOf(text)], { stamp: { ...producer, sequence: 0 }, nowMs: 1 });
     const options = { to: TO, transaction: { ...id, addsPartition: true }, adoptsProducer: true };
@@ -273,7 +308,11 @@ for (const phase of ["marking", "copying"] as const) {
     "an erasure": (rig) => rig.leader.running.eraseRecords(TO, { from: 19, to: 20 }),
     "a removal": (rig) => rig.leader.running.removeBefore(TO, 1),
     "a change of settings": (rig) =>
-      rig.leader.running.changeTopic({ kind: "set", name: TO.topic, settings: { "compaction.enabled": "false" } }),
+      rig.leader.running.changeTopic({
+        kind: "set",
+        name: TO.topic,
+        settings: { "compaction.enabled": "false" },
+      }),
     "a deletion": (rig) => rig.leader.running.changeTopic({ kind: "delete", name: TO.topic }),
   };
   for (const [name, change] of Object.entries(changes)) {
@@ -298,7 +337,9 @@ test("the leader refuses entries of a round that a change or another term has ma
     [{ step: begin, term: term - 1 }, /earlier term/],
     [{ step: batches, term }, /was deleted/],
   ] as const) {
-    await assert.rejects(rig.cluster.wait(appends.propose({ kind: "compaction", ...fields }, {})), { message });
+    await assert.rejects(rig.cluster.wait(appends.propose({ kind: "compaction", ...fields }, {})), {
+      message,
+    });
   }
   assert.ok(rig.leader.running.featureLevel < COMPACTION_LEVEL);
 });
@@ -339,7 +380,10 @@ test("no round begins without room on every voter, and it counts as due meanwhil
   assert.ok((rig.gauge("compaction_oldest_due_seconds") ?? 0) >= 0.2);
 });
 
-for (const [how, capacityBytes] of [["to its reserve", RESERVE_BYTES], ["completely", 0]] as const) {
+for (const [how, capacityBytes] of [
+  ["to its reserve", RESERVE_BYTES],
+  ["completely", 0],
+] as const) {
   test(`a disk that fills ${how} stops the round, and a later one succeeds`, async () => {
     await using rig = await Rig.start({ limits: { bytesPerSecond: 100_000 } });
     const { disk, opened } = rig.leader;
@@ -374,15 +418,23 @@ test("damage stops the round, because a copy would hide it", async () => {
   await file.write(bytesOf("LOST"), bytes.indexOf("lost"));
   await file.close();
   await rig.look();
-  assert.deepEqual([rig.events(), [...rig.leader.opened.topics.copies]], [["stopped DATA_LOSS"], []]);
+  assert.deepEqual(
+    [rig.events(), [...rig.leader.opened.topics.copies]],
+    [["stopped DATA_LOSS"], []],
+  );
 });
 
 test("rounds wait until all servers support them", async () => {
   let older = ["two"];
-  await using rig = await Rig.start({ olderServers: (level) => (level < COMPACTION_LEVEL ? [] : older) });
+  await using rig = await Rig.start({
+    olderServers: (level) => (level < COMPACTION_LEVEL ? [] : older),
+  });
   await rig.write("a=1 a=2");
   await rig.look();
-  assert.match(rig.events("reason").join(), /^stopped rounds of compaction need a newer version of proglog on two/);
+  assert.match(
+    rig.events("reason").join(),
+    /^stopped rounds of compaction need a newer version of proglog on two/,
+  );
   older = [];
   await rig.look(60);
   assert.equal(await rig.read(), "1:a=2");
@@ -394,7 +446,12 @@ async function storeUnchecked(rig: Rig, settings: TopicSettings): Promise<void> 
   const { topicId } = running.recordsAt(TO) ?? assert.fail();
   await rig.cluster.wait(running.close());
   const payload = encodeTopicChange({ kind: "change", topicId, partitions: 1, settings });
-  const place = { index: log.lastIndex + 1, term: log.lastTerm, baseOffset: 0, appendedAt: log.lastAppendedAt };
+  const place = {
+    index: log.lastIndex + 1,
+    term: log.lastTerm,
+    baseOffset: 0,
+    appendedAt: log.lastAppendedAt,
+  };
   log.append({ ...place, type: ENTRY_TYPE.topic, recordCount: 0, payload });
   await log.close();
   await rig.cluster.open(rig.leader);

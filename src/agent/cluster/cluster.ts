@@ -2,7 +2,12 @@ import type { ClusterStatus } from "../../api/index.ts";
 import type { ArchiveStatus, Observer, ProglogError, StatusWarning } from "../../base/index.ts";
 import type { DataDirectory, EntrySource } from "../../log/index.ts";
 import { initialConfiguration } from "../../replica/index.ts";
-import type { CompactionOptions, Replica, ReplicaTiming, TotalRetentionOptions } from "../../replica/index.ts";
+import type {
+  CompactionOptions,
+  Replica,
+  ReplicaTiming,
+  TotalRetentionOptions,
+} from "../../replica/index.ts";
 import type { Gate, GroupControl } from "../../service/index.ts";
 import { startReplica } from "../data-log.ts";
 import type { DataLog } from "../data-log.ts";

@@ -363,7 +363,11 @@ export class Appends {
     return proposal;
   }
 
-  #refusal(content: Content, bytes: number, { signal, stream }: AppendOptions): ProglogError | undefined {
+  #refusal(
+    content: Content,
+    bytes: number,
+    { signal, stream }: AppendOptions,
+  ): ProglogError | undefined {
     if (signal?.aborted === true) return abortError(signal);
     if (stream?.failed !== undefined) return stream.failed;
     if (this.#failure !== undefined) return this.#failure;

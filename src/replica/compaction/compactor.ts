@@ -49,7 +49,10 @@ export class Compactor {
    * Since when partitions are due, in monotonic time, oldest first. It outlasts a term, so that a round
    * that elections always end becomes visible.
    */
-  readonly #dueSince = new Map<Partition, { readonly atMs: number; readonly copyId: number | undefined }>();
+  readonly #dueSince = new Map<
+    Partition,
+    { readonly atMs: number; readonly copyId: number | undefined }
+  >();
   /** The index of the last erasure of each topic, during one look. */
   #erasedAt = new Map<number, number>();
   #pace: Pace | undefined;
@@ -188,7 +191,9 @@ export class Compactor {
       partition.lowestOffset === lowestOffset &&
       partition.ownLowestOffset === ownLowestOffset;
     try {
-      const plan = isSame() ? await this.#plan(candidate, compacted.compaction.rule, pace) : undefined;
+      const plan = isSame()
+        ? await this.#plan(candidate, compacted.compaction.rule, pace)
+        : undefined;
       return isSame() ? plan : undefined;
     } catch (caught) {
       const error = problemOf(caught);
@@ -282,7 +287,14 @@ export class Compactor {
     const notes = this.#notesOf(candidate);
     const { bytes, endOffset } = plan.waiting;
     const copyId = partition.copy?.topicId;
-    const skipped = { cause: plan.cause, bytes, endOffset, durationMs, copyId, atMs: clock.monotonic() };
+    const skipped = {
+      cause: plan.cause,
+      bytes,
+      endOffset,
+      durationMs,
+      copyId,
+      atMs: clock.monotonic(),
+    };
     notes.skipped = result.outcome === "skipped" ? skipped : undefined;
     notes.retry = undefined;
     this.#dueSince.delete(partition);
@@ -290,7 +302,8 @@ export class Compactor {
 
   #report(partition: Partition, result: RoundResult, durationMs: number): void {
     const { observer } = this.#deps;
-    if (result.outcome === "skipped") observer.log("debug", "compaction.skipped", fieldsOf(partition));
+    if (result.outcome === "skipped")
+      observer.log("debug", "compaction.skipped", fieldsOf(partition));
     if (result.outcome === "cancelled") {
       observer.log("info", "compaction.cancelled", fieldsOf(partition, { reason: result.reason }));
     }

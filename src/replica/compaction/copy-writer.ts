@@ -18,7 +18,7 @@ export interface CopyWriterDeps {
   readonly limits: Pick<CompactionLimits, "batchBytesMax" | "uncommittedBytesMax">;
   readonly codecs: CompactionCodecs | undefined;
   readonly pace: Pick<Pace, "copy" | "isBusy">;
-  /** Resolves when the entry is committed. */
+  /** Resolves when the entry is committed. After a rejection, the later promises are not awaited. */
   readonly propose: (append: CopyAppend) => Promise<unknown>;
 }
 
@@ -73,9 +73,12 @@ export class CopyWriter {
     // The appends of clients share their fsync with the copy, and wait longer for each further entry.
     await this.#waitUntil(pace.isBusy ? 0 : limits.uncommittedBytesMax - bytes);
     await pace.copy(bytes);
-    const done = propose({ kind: "batches", copyId, offset: batchBaseOffset(first.batch), payload });
-    // After the first refusal, the others are not awaited.
-    done.catch(() => undefined);
+    const done = propose({
+      kind: "batches",
+      copyId,
+      offset: batchBaseOffset(first.batch),
+      payload,
+    });
     this.#uncommitted.push({ bytes, done });
     this.#uncommittedBytes += bytes;
   }

@@ -14,7 +14,12 @@ const RULE: CompactionRule = {
   deleteRetentionMs: DAY_MS,
 };
 
-function cause(waiting: Partial<Waiting>, rule: Partial<CompactionRule> = {}, skipped?: Skipped, nowMs = 0) {
+function cause(
+  waiting: Partial<Waiting>,
+  rule: Partial<CompactionRule> = {},
+  skipped?: Skipped,
+  nowMs = 0,
+) {
   const facts = { bytes: 10, endOffset: 10, ageMs: 0, copyBytes: 0, ...waiting };
   return causeOf({ ...RULE, ...rule }, facts, { smallCopyBytes: 100 }, skipped, nowMs);
 }
@@ -44,13 +49,26 @@ test("after marking in vain, the next round waits for twice the bytes, or for ne
   assert.equal(cause({ ageMs: DAY_MS }, {}, byAge, DAY_MS), undefined);
   assert.equal(cause({ ageMs: DAY_MS, endOffset: 11 }, {}, byAge, 599), undefined);
   assert.equal(cause({ ageMs: DAY_MS, endOffset: 11 }, {}, byAge, 600), "age");
-  assert.equal(cause({ ageMs: DAY_MS, endOffset: 11 }, {}, { ...byAge, durationMs: 200 }, 799), undefined);
+  assert.equal(
+    cause({ ageMs: DAY_MS, endOffset: 11 }, {}, { ...byAge, durationMs: 200 }, 799),
+    undefined,
+  );
 });
 
 test("a copy must gain a quarter by size, and anything by age", () => {
-  const gain = (removedBytes: number, hasNewTombstone = false) => ({ bytes: 100, removedBytes, hasNewTombstone });
-  assert.deepEqual([24, 25].map((bytes) => isWorthCopying("size", gain(bytes))), [false, true]);
-  assert.deepEqual([gain(0), gain(1), gain(0, true)].map((each) => isWorthCopying("age", each)), [false, true, true]);
+  const gain = (removedBytes: number, hasNewTombstone = false) => ({
+    bytes: 100,
+    removedBytes,
+    hasNewTombstone,
+  });
+  assert.deepEqual(
+    [24, 25].map((bytes) => isWorthCopying("size", gain(bytes))),
+    [false, true],
+  );
+  assert.deepEqual(
+    [gain(0), gain(1), gain(0, true)].map((each) => isWorthCopying("age", each)),
+    [false, true, true],
+  );
   assert.ok(isWorthCopying("tombstones", gain(0)));
 });
 
@@ -63,7 +81,9 @@ test("the newest records stay for a minute or a shorter age, and always for the 
 test("tombstones expire only by a trusted clock, and an implausible time starts again", () => {
   const nowMs = 1_000 * DAY_MS;
   const old = { from: 600 * DAY_MS, to: nowMs - DAY_MS };
-  const states = [old.to, old.to - 1, old.from - 1, 2 * nowMs].map((ms) => tombstoneState(ms, old, nowMs));
+  const states = [old.to, old.to - 1, old.from - 1, 2 * nowMs].map((ms) =>
+    tombstoneState(ms, old, nowMs),
+  );
   assert.deepEqual(states, ["kept", "expired", "doubtful", "doubtful"]);
   assert.equal(tombstoneState(old.from, { from: old.from, to: -Infinity }, nowMs), "kept");
 });

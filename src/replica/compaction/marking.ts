@@ -106,7 +106,8 @@ export class Marking {
     let workBytes = 0;
     for (let unread = cursor.unreadBytes; cursor.next(); unread = cursor.unreadBytes) {
       const bytes = unread - cursor.unreadBytes;
-      while (!this.#mark(cursor, bytes)) yield* this.#table.makeRoom(cursor.keyEnd - cursor.keyStart);
+      while (!this.#mark(cursor, bytes))
+        yield* this.#table.makeRoom(cursor.keyEnd - cursor.keyStart);
       workBytes += bytes;
       if (workBytes < this.#limits.stepBytes) continue;
       yield workBytes;

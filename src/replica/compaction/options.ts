@@ -1,3 +1,4 @@
+import { withFields } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
 /** The limits of rounds. `limits.ts` has the defaults, and their reasons. */
@@ -43,6 +44,5 @@ export interface CompactionOptions {
 export function limitsOf({ limits: given, memory }: CompactionOptions): CompactionLimits {
   const all = Object.assign({}, limits.compaction, given);
   const shareBytes = Math.floor((memory?.bytesMax ?? Infinity) * limits.compactionMemoryShare);
-  all.keyTableBytesMax = Math.min(all.keyTableBytesMax, shareBytes);
-  return all;
+  return withFields(all, { keyTableBytesMax: Math.min(all.keyTableBytesMax, shareBytes) });
 }

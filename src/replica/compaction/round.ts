@@ -94,6 +94,8 @@ export class Round {
   #isCutOff = false;
   #isClosed = false;
   #copyId: number | undefined;
+  /** The first proposal that failed. */
+  #refusal: ProglogError | undefined;
 
   constructor(deps: CompactorDeps, plan: RoundPlan, pace: Pace) {
     const { partition } = plan;
@@ -374,7 +376,12 @@ export class Round {
   }
 
   #propose(fields: Omit<CompactionContent, "kind" | "term">): Promise<unknown> {
-    return this.#deps.appends.propose({ kind: "compaction", term: this.#term, ...fields }, {});
+    const done = this.#deps.appends.propose(
+      { kind: "compaction", term: this.#term, ...fields },
+      {},
+    );
+    done.catch((error: unknown) => (this.#refusal ??= ProglogError.from(error)));
+    return done;
   }
 
   // --- ending early --------------------------------------------------------------------------------
@@ -386,6 +393,7 @@ export class Round {
 
   /** Throws if the round cannot succeed. The leader's rules have the last word; this saves work. */
   #check(): void {
+    if (this.#refusal !== undefined) throw this.#refusal;
     const { removals, table } = this.#deps.log.committedTopics;
     const hasChanged = removals !== this.#removals && basisOf(table, this.of) !== this.#basis;
     if (hasChanged || this.#isClosed || !this.#leads) {
@@ -393,7 +401,10 @@ export class Round {
     }
     this.#removals = removals;
     if (this.#isCutOff) {
-      throw new ProglogError("RESOURCE_EXHAUSTED", "the memory of the round was needed for clients");
+      throw new ProglogError(
+        "RESOURCE_EXHAUSTED",
+        "the memory of the round was needed for clients",
+      );
     }
   }
 
@@ -408,7 +419,8 @@ export class Round {
     if (code === "RESOURCE_EXHAUSTED") return undefined;
     if (!this.#leads) return "the term of the leader has ended";
     const isSame = basisOf(this.#deps.log.topics, this.of) === this.#basis;
-    const isDeleted = this.#copyId !== undefined && this.#deps.log.topics.unfinishedCopy === undefined;
+    const isDeleted =
+      this.#copyId !== undefined && this.#deps.log.topics.unfinishedCopy === undefined;
     if (isSame && !isDeleted && code !== "CANCELLED") return undefined;
     return "the topic was changed or deleted, or records were removed or erased";
   }

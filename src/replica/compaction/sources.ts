@@ -114,7 +114,8 @@ export class Opener {
       if (pace.isDue) await pace.pause();
       if (bytes <= limits.copiedRecordBytesMax) continue;
       const content = cursor.bytes.subarray(cursor.contentStart, cursor.contentEnd);
-      const block = bytes < limits.inflatedBatchBytesMax ? await this.#codecs?.gzip(content) : content;
+      const block =
+        bytes < limits.inflatedBatchBytesMax ? await this.#codecs?.gzip(content) : content;
       if ((block ?? content).length <= limits.copiedRecordBytesMax) continue;
       const message = `the record at offset ${cursor.offset} has ${bytes} bytes, and is too large for a batch with gzip`;
       throw new ProglogError("BATCH_TOO_LARGE", message);
