@@ -233,10 +233,11 @@ for (const isDamaged of [false, true]) {
   });
 }
 
-test("damage in a copy costs the offsets of its batch, and is not skipped", async () => {
+test("damage in a copy is reported with its offsets, and is not skipped", async () => {
   const { disk, rig, log } = await start();
-  rig.write("e=lost", "f=1");
+  rig.write("e=lost");
   await rig.round({ batchBytes: 1 });
+  rig.write("f=1");
   await rig.roll();
   await rig.free();
   damage(disk, "lost...");
@@ -314,7 +315,8 @@ async function runProgram(seed: number, steps: number): Promise<void> {
     const text = (): string => `k${below(6)}${below(5) === 0 ? "" : `=${rig.log.lastIndex}`}`;
     rig.write(...Array.from({ length: 1 + below(3) }, text));
   };
-  const anOffset = (): number => rig.row.lowestOffset + below(rig.row.nextOffset - rig.row.lowestOffset);
+  const anOffset = (): number =>
+    rig.row.lowestOffset + below(rig.row.nextOffset - rig.row.lowestOffset);
   const restart = async (): Promise<void> => {
     const { commitIndex } = rig.log;
     await rig.log.sync();
@@ -330,7 +332,8 @@ async function runProgram(seed: number, steps: number): Promise<void> {
     const step = await rig.fill({ dropTombstones, batchBytes: 1 + below(400) });
     if (below(2) === 0) write();
     if (below(4) === 0) await restart();
-    if (step.offset > rig.row.lowestOffset && below(5) > 0) await rig.switchTo(step, dropTombstones);
+    if (step.offset > rig.row.lowestOffset && below(5) > 0)
+      await rig.switchTo(step, dropTombstones);
   };
   const truncate = async (): Promise<void> => {
     const { commitIndex, lastIndex } = rig.log;

@@ -93,7 +93,9 @@ export class CopyRig {
   }
 
   erase(offset: number): void {
-    const records = this.model.records.map((each) => (offsetOf(each) === offset ? `${offset}` : each));
+    const records = this.model.records.map((each) =>
+      offsetOf(each) === offset ? `${offset}` : each,
+    );
     const payload = encodeRemovals([], [{ ...PLACE, from: offset, to: offset + 1 }]);
     this.put(ENTRY_TYPE.removal, payload, { lowest: this.model.lowest, records });
   }
@@ -202,7 +204,10 @@ export function keyedBatch(
 ): Uint8Array {
   const records = texts.map((text) => {
     const [key = "", value] = text.split("=");
-    return { key: Buffer.from(key), value: value === undefined ? null : Buffer.from(value + PADDING) };
+    return {
+      key: Buffer.from(key),
+      value: value === undefined ? null : Buffer.from(value + PADDING),
+    };
   });
   const stamp = producer && { ...producer, sequence: 0 };
   const batch = encodeBatch(records, { nowMs: 1, baseOffset, leaderEpoch: 1, stamp });

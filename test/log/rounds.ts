@@ -51,7 +51,11 @@ export async function fillCopy(log: Log, put: Put, options: RoundOptions = {}): 
   const payloads: Uint8Array[] = [];
   let appendedAt = 0;
   const add = (batches: readonly Uint8Array[]): void => {
-    const part = { topicId: copy.topicId, partition: 0, origin: { topicId, partition, appendedAt } };
+    const part = {
+      topicId: copy.topicId,
+      partition: 0,
+      origin: { topicId, partition, appendedAt },
+    };
     for (const batch of batches) payloads.push(encodeParts([{ ...part, batch }]));
   };
   let removedRecords = 0;
@@ -96,7 +100,9 @@ async function visit(
 ): Promise<number> {
   let bytes = partition.removedBytes;
   for (let next = partition.lowestOffset; next < end;) {
-    const found = await log.partition(partition).readFound(next, { maxBytes: 1e6, limitOffset: end });
+    const found = await log
+      .partition(partition)
+      .readFound(next, { maxBytes: 1e6, limitOffset: end });
     assert.ok(found.length > 0, "the end is not above the stable offset");
     for (const { batch, to, appendedAt, formerBytes, origin } of found) {
       const cursor = await openBatch(batch);

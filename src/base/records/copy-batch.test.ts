@@ -18,7 +18,9 @@ const RECORDS: readonly RecordInput[] = [
 /** Copies the records from each of the offsets on. */
 function copied(from: number, offsets: readonly number[], bytesMax: number) {
   const stamp = { id: 1, epoch: 2, sequence: 3 };
-  const sources = offsets.map((baseOffset) => encodeBatch(RECORDS, { nowMs: 1, baseOffset, stamp }));
+  const sources = offsets.map((baseOffset) =>
+    encodeBatch(RECORDS, { nowMs: 1, baseOffset, stamp }),
+  );
   const builder = new CopyBatchBuilder(from, bytesMax);
   const batches: Uint8Array[] = [];
   const cursor = new RecordCursor();

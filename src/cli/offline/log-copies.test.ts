@@ -24,6 +24,7 @@ async function makeLog(t: TestContext): Promise<string> {
     const { lastTerm: term, nextOffset: baseOffset, lastAppendedAt: appendedAt } = engine;
     const index = engine.lastIndex + 1;
     engine.append({ index, term, type, baseOffset, appendedAt, recordCount: 0, payload });
+    return engine.sync();
   };
   const write = (key: string, value: string) => log.topic("prices").append([{ key, value }]);
   await log.append([{ value: "plain" }]);
@@ -35,7 +36,6 @@ async function makeLog(t: TestContext): Promise<string> {
   await compactByHand(engine, put, partition, { batchBytes: 1 });
   await write("c", "own");
   await beginCopy(engine, put, partition);
-  await engine.sync();
   return dataDir;
 }
 

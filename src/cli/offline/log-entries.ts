@@ -1,7 +1,14 @@
 import { isCompactedAway, isCompressed, isEmptiedBatch, ProglogError } from "../../base/index.ts";
 import { inflateBatch, isUnreadable } from "../../compression/index.ts";
 import { offsetsOf, partsIn } from "../../log/index.ts";
-import type { DamagedRange, Entry, Log, Partition, PartitionId, TopicTable } from "../../log/index.ts";
+import type {
+  DamagedRange,
+  Entry,
+  Log,
+  Partition,
+  PartitionId,
+  TopicTable,
+} from "../../log/index.ts";
 import { READ_BYTES } from "./data-directory.ts";
 
 /** All readable entries in groups. Passes the error of each damaged range to `onDamage`, and continues after it. */
