@@ -117,7 +117,8 @@ function truth(value: string): string | undefined {
 
 /** Java's decimal numbers may end with the letter of their type. */
 function ratio(value: string): string | undefined {
-  const [, digits] = /^([+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?)[df]?$/i.exec(value.trim()) ?? [];
+  const [, digits] =
+    /^([+-]?(?:\d+(?:\.\d*)?|\.\d+)(?:e[+-]?\d+)?)[df]?$/i.exec(value.trim()) ?? [];
   const number = Number(digits);
   return number >= 0 && number <= 1 ? String(number) : undefined;
 }
@@ -334,7 +335,9 @@ function lettersOf(name: string): string {
 
 /** Without `segment.*`, which only decide how soon records are removed. */
 const EFFECTIVE_BY_LETTERS: ReadonlyMap<string, string> = new Map(
-  [...BY_NAME.keys()].filter((name) => !name.startsWith("segment.")).map((name) => [lettersOf(name), name]),
+  [...BY_NAME.keys()]
+    .filter((name) => !name.startsWith("segment."))
+    .map((name) => [lettersOf(name), name]),
 );
 
 /**

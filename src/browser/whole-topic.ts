@@ -126,7 +126,9 @@ export class WholeTopic {
   async #ends(signal: AbortSignal): Promise<TopicEnds> {
     const [{ partitions, topicEpoch }, topic] = await Promise.all([
       this.#offsets({ signal }, true),
-      this.#name === DEFAULT_TOPIC ? undefined : describeTopic(this.#endpoint, this.#name, { signal }),
+      this.#name === DEFAULT_TOPIC
+        ? undefined
+        : describeTopic(this.#endpoint, this.#name, { signal }),
     ]);
     const ends = partitions.map(({ next }) => next);
     return { ends, topicEpoch, tombstoneMs: tombstoneMsOf(topic) };
@@ -235,10 +237,14 @@ export class WholeTopic {
     return recordFromJson(json, { topic: this.#name, partition });
   }
 
-  #offsets({ timestampMs, signal }: OffsetsOptions, isLinearizable = false): Promise<{ readonly partitions: Offsets[]; readonly topicEpoch: number }> {
+  #offsets(
+    { timestampMs, signal }: OffsetsOptions,
+    isLinearizable = false,
+  ): Promise<{ readonly partitions: Offsets[]; readonly topicEpoch: number }> {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
     // The server may be behind the page's own appends.
-    const fresh = isLinearizable || this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
+    const fresh =
+      isLinearizable || this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
     return this.#endpoint.get(
       `/v1/offsets?${this.#query}${time}${fresh}`,
       signal,

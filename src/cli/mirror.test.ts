@@ -262,7 +262,10 @@ test("mirror keeps the offsets of a batch with a gap, and repeats an append with
     await produceBatches(batches, offset);
     throw new ProglogError("UNAVAILABLE", "the connection broke");
   });
-  const mirror = new PartitionMirror({ source, target, shift: 0, shiftFlag: String }, "mirror");
+  const mirror = new PartitionMirror(
+    { source, target, shift: 0, shiftFlag: String, isCompacted: () => Promise.resolve(false) },
+    "mirror",
+  );
   await mirror.copy({ follow: false, isComplete: true, signal: t.signal });
   const copied: string[] = [];
   for await (const record of target.records()) copied.push(`${record.offset} ${record.text()}`);

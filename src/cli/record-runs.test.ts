@@ -27,5 +27,8 @@ test("a batch with gaps becomes batches that an append accepts, with the same re
   for (const run of runs) validateBatch(run);
   const offsets = runs.map((run) => decodeBatch(run).map(({ offset }) => offset));
   assert.deepEqual(offsets, [[1], [3, 4, 5], [8]]);
-  assert.deepEqual(runs.flatMap((run) => decodeBatch(run)), decodeBatch(copy).slice(1));
+  assert.deepEqual(
+    runs.flatMap((run) => decodeBatch(run)),
+    decodeBatch(copy).slice(1),
+  );
 });

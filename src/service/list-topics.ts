@@ -140,7 +140,17 @@ function totalsOf(from: Topics, topic: ListedTopic, ids: TopicIds): TopicTotals 
   const { settings, compaction } = describedSettings(topic.settings);
   const isInternal = isInternalTopic(topic);
   const id = ids.of(topic.id);
-  return { name, id, settings, ...(compaction && { compaction }), isInternal, partitions, records, appendedRecords, sizeBytes };
+  return {
+    name,
+    id,
+    settings,
+    ...(compaction && { compaction }),
+    isInternal,
+    partitions,
+    records,
+    appendedRecords,
+    sizeBytes,
+  };
 }
 
 function totalsOfDefault(from: Topics, ids: TopicIds): TopicTotals {
@@ -164,14 +174,26 @@ function totalsOfDefault(from: Topics, ids: TopicIds): TopicTotals {
 function describe(from: Topics, topic: ListedTopic, ids: TopicIds): TopicInfo {
   const { settings, compaction: state } = describedSettings(topic.settings);
   const partitions = topic.partitions.map((each, partition): PartitionInfo => {
-    const { lowestOffset: lowest, nextOffset: next, stableOffset: stable, sizeBytes, lastRound } = each;
+    const {
+      lowestOffset: lowest,
+      nextOffset: next,
+      stableOffset: stable,
+      sizeBytes,
+      lastRound,
+    } = each;
     const compaction = (state !== undefined || lastRound !== undefined) && {
       records: from.countRecords({ topicId: topic.id, partition }, lowest),
       waitingFrom: each.ownLowestOffset,
       waitingBytes: each.ownBytes,
       ...(lastRound && { lastRound }),
     };
-    return { lowest, next, ...(stable < next && { stable }), sizeBytes, ...(compaction && { compaction }) };
+    return {
+      lowest,
+      next,
+      ...(stable < next && { stable }),
+      sizeBytes,
+      ...(compaction && { compaction }),
+    };
   });
   const { name } = topic;
   return { name, id: ids.of(topic.id), settings, ...(state && { compaction: state }), partitions };

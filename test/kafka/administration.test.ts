@@ -122,7 +122,11 @@ describe("topics of Kafka's tools", () => {
     };
     assert.equal(await create("state", { settings: { "cleanup.policy": "compact" } }), 0);
     assert.equal(await stateAfterReplacing(), "enabled");
-    for (const [value, state] of [[null, "disabled"], ["false", "disabled"], ["true", "enabled"]] as const) {
+    for (const [value, state] of [
+      [null, "disabled"],
+      ["false", "disabled"],
+      ["true", "enabled"],
+    ] as const) {
       assert.equal(await alter("state", { "compaction.enabled": value }), 0);
       assert.equal(await stateAfterReplacing(), state);
     }

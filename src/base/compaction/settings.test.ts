@@ -37,7 +37,11 @@ test("the rule has Kafka's defaults, and reads Kafka's spellings", () => {
     deleteRetentionMs: 86_400_000,
   };
   assert.deepEqual(compactionOf(ENABLED), { state: "enabled", rule });
-  const given = { "min.cleanable.dirty.ratio": " 1e-2f", "delete.retention.ms": "+00", "segment.ms": "" };
+  const given = {
+    "min.cleanable.dirty.ratio": " 1e-2f",
+    "delete.retention.ms": "+00",
+    "segment.ms": "",
+  };
   assert.deepEqual(compactionOf({ ...ENABLED, ...given }), {
     state: "enabled",
     rule: { ...rule, dirtyRatioMin: 0.01, deleteRetentionMs: 0 },

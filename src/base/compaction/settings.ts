@@ -54,7 +54,9 @@ export function compactionOf(settings: TopicSettings): TopicCompaction {
 }
 
 function isEnabled(settings: TopicSettings): boolean {
-  return COMPACTION_SETTINGS[COMPACTION_ENABLED].parse(settings[COMPACTION_ENABLED] ?? "") === "true";
+  return (
+    COMPACTION_SETTINGS[COMPACTION_ENABLED].parse(settings[COMPACTION_ENABLED] ?? "") === "true"
+  );
 }
 
 function ruleOf(settings: TopicSettings): CompactionRule {

@@ -1,7 +1,7 @@
 /** The rows of a table, and how far they cover each partition. */
 import { ProglogError } from "../errors.ts";
 import * as limits from "../limits.ts";
-import type { RecordHeader } from "../records/append.ts";
+import type { RecordHeader } from "../records/batch.ts";
 import { readable } from "../records/value.ts";
 import { getUtf8, isUtf8 } from "../utf8.ts";
 import type { SourceRecord, TableRecord } from "./types.ts";

@@ -42,7 +42,14 @@ class MemoryTopic implements TableSource {
   put(key: string | Uint8Array | null, value: string | null, partition = 0, timestampMs = 0): void {
     const offset = (this.next[partition] as number)++;
     const bytesOf = (text: typeof key) => (typeof text === "string" ? Buffer.from(text) : text);
-    this.stored.push({ partition, offset, timestampMs, key: bytesOf(key), value: bytesOf(value), headers: [] });
+    this.stored.push({
+      partition,
+      offset,
+      timestampMs,
+      key: bytesOf(key),
+      value: bytesOf(value),
+      headers: [],
+    });
     this.wake();
   }
 
@@ -85,7 +92,11 @@ interface Opened {
   readonly errors: string[];
 }
 
-async function open(t: TestContext, topic: MemoryTopic, options: TableOptions = {}): Promise<Opened> {
+async function open(
+  t: TestContext,
+  topic: MemoryTopic,
+  options: TableOptions = {},
+): Promise<Opened> {
   const [changes, errors]: [string[], string[]] = [[], []];
   const table = await openTable(topic, {
     decode: async (record) => {

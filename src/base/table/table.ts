@@ -68,7 +68,8 @@ function checkOptions(options: Options<unknown>): void {
     throw invalid(`bytesMax must be a number above 0, not ${String(bytesMax)}`);
   }
   for (const name of ["decode", "onError"] as const) {
-    if (typeof (options[name] ?? invalid) !== "function") throw invalid(`${name} must be a function`);
+    if (typeof (options[name] ?? invalid) !== "function")
+      throw invalid(`${name} must be a function`);
   }
 }
 
@@ -205,7 +206,8 @@ class TopicTable<Value> implements Table<Value> {
       const message = `the topic "${this.#source.topic}" was deleted, and another one has its name now`;
       throw new ProglogError("UNKNOWN_LOG", message);
     }
-    const isOutdated = (): boolean => this.#mustLoad || (last !== undefined && this.#misses(last, topic));
+    const isOutdated = (): boolean =>
+      this.#mustLoad || (last !== undefined && this.#misses(last, topic));
     if (!isOutdated()) this.#mustLoad = !(await this.#readTo(topic.ends, this.#rows));
     if (isOutdated()) await this.#load(topic);
     signal.throwIfAborted();
@@ -267,7 +269,8 @@ class TopicTable<Value> implements Table<Value> {
     }
     for (const [key, { value, partition, offset }] of rows.byKey) {
       const row = former.get(key);
-      if (row?.partition !== partition || row.offset !== offset) this.#changed(key, value, row?.value);
+      if (row?.partition !== partition || row.offset !== offset)
+        this.#changed(key, value, row?.value);
     }
   }
 
@@ -298,7 +301,9 @@ class TopicTable<Value> implements Table<Value> {
       // An erased record has no value either.
       if (record.value === null || this.#hasKeyless) return;
       this.#hasKeyless = true;
-      this.#report(unusable(record, "has no key, so the table skips it, and all others without one"));
+      this.#report(
+        unusable(record, "has no key, so the table skips it, and all others without one"),
+      );
       return;
     }
     const key = nameOfKey(record.key);
@@ -397,7 +402,11 @@ function isThenable<T>(value: T | Promise<T>): value is Promise<T> {
   return typeof (value as Partial<Promise<T>> | null | undefined)?.then === "function";
 }
 
-function unusable({ partition, offset }: SourceRecord, problem: string, cause?: unknown): ProglogError {
+function unusable(
+  { partition, offset }: SourceRecord,
+  problem: string,
+  cause?: unknown,
+): ProglogError {
   const message = `the record at offset ${offset} of partition ${partition} ${problem}`;
   const details = { partition: String(partition), offset: String(offset) };
   return new ProglogError("INVALID_ARGUMENT", message, { cause, details });

@@ -1,7 +1,7 @@
 /** What programs see of a table, and what a table needs from its client. */
 import type { Clock } from "../clock.ts";
 import type { ProglogError } from "../errors.ts";
-import type { RecordHeader } from "../records/append.ts";
+import type { RecordHeader } from "../records/batch.ts";
 import type { ValueReader } from "../records/value.ts";
 
 export interface TableOptions {
@@ -88,5 +88,9 @@ export interface TableSource {
    * The records of all partitions from these offsets on; further partitions from their start. Without
    * `follow`, it ends at a linearizable end.
    */
-  records(from: readonly number[], follow: boolean, signal: AbortSignal): AsyncIterable<SourceRecord>;
+  records(
+    from: readonly number[],
+    follow: boolean,
+    signal: AbortSignal,
+  ): AsyncIterable<SourceRecord>;
 }

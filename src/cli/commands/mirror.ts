@@ -120,7 +120,13 @@ async function mirrorPartition(
     if (found !== undefined) noticeOfAppendTimes(context, found);
   }
   const copy = new PartitionMirror(
-    { source, target, shift, shiftFlag: String, isCompacted: compactedIn(original, mirrored, topic) },
+    {
+      source,
+      target,
+      shift,
+      shiftFlag: String,
+      isCompacted: compactedIn(original, mirrored, topic),
+    },
     options.name ?? producerNameOf({ topic, partition }),
   );
   await using lag = new Lag(terminal.progress(), async () => {

@@ -1,6 +1,11 @@
 /** Finds where the mirror of a partition continues. The mirror itself is the only state. */
 import { isDeepStrictEqual } from "node:util";
-import { BATCH_ATTRIBUTES, DEFAULT_TOPIC, ProglogError, readBatchHeader } from "../../base/index.ts";
+import {
+  BATCH_ATTRIBUTES,
+  DEFAULT_TOPIC,
+  ProglogError,
+  readBatchHeader,
+} from "../../base/index.ts";
 import type { PartitionInfo } from "../../base/index.ts";
 import type { Client, LogRecord, RecordInput, Topic } from "../../client/index.ts";
 import { toAppend } from "../copied-record.ts";
@@ -19,7 +24,11 @@ export interface PartitionPair {
   readonly shiftFlag: (shift: number) => string;
 }
 
-export function compactedIn(source: Client, target: Client, name: string): PartitionPair["isCompacted"] {
+export function compactedIn(
+  source: Client,
+  target: Client,
+  name: string,
+): PartitionPair["isCompacted"] {
   return async (side, signal) => {
     if (name === DEFAULT_TOPIC) return false;
     const topic = await findTopic(side === "source" ? source : target, name, signal);

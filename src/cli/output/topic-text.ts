@@ -83,6 +83,10 @@ function compactionRow(partition: number, compaction: PartitionCompaction): stri
   const round =
     lastRound === undefined
       ? ["none", "-", "-"]
-      : [new Date(lastRound.timeMs).toISOString(), lastRound.removedRecords, lastRound.removedBytes];
+      : [
+          new Date(lastRound.timeMs).toISOString(),
+          lastRound.removedRecords,
+          lastRound.removedBytes,
+        ];
   return [partition, waitingFrom, waitingBytes, ...round].map(String);
 }

@@ -19,7 +19,11 @@ interface Row extends PartitionCompaction {
 }
 
 const COLUMNS: readonly Column<Row>[] = [
-  { title: "Partition", width: "xs", cell: ({ partition }) => <span class="name">{partition}</span> },
+  {
+    title: "Partition",
+    width: "xs",
+    cell: ({ partition }) => <span class="name">{partition}</span>,
+  },
   {
     title: "Waiting from offset",
     isNumber: true,
@@ -53,8 +57,16 @@ export function Compaction({ topic }: { readonly topic: TopicInfo }): VNode | nu
   );
   if (rows.length === 0) return null;
   return (
-    <Card title="Compaction" note="A round removes each record that has a later one with the same key.">
-      <Table label="Compaction" columns={COLUMNS} rows={rows} keyOf={({ partition }) => partition} />
+    <Card
+      title="Compaction"
+      note="A round removes each record that has a later one with the same key."
+    >
+      <Table
+        label="Compaction"
+        columns={COLUMNS}
+        rows={rows}
+        keyOf={({ partition }) => partition}
+      />
     </Card>
   );
 }
@@ -72,12 +84,21 @@ export function CompactionProblem({ topic }: { readonly topic: TopicInfo }): VNo
   if (compaction.state !== "disabled") return null;
   return (
     <Notice tone="accent" title="Compaction is not enabled">
-      This topic keeps the older records of each key until it gets the setting compaction.enabled=true.
+      This topic keeps the older records of each key until it gets the setting
+      compaction.enabled=true.
     </Notice>
   );
 }
 
-export function CompactionBadge({ state }: { readonly state: TopicInfo["compaction"] }): VNode | null {
+export function CompactionBadge({
+  state,
+}: {
+  readonly state: TopicInfo["compaction"];
+}): VNode | null {
   if (state === undefined) return null;
-  return state === "enabled" ? <Badge>Compacted</Badge> : <Badge tone="warning">Not compacted</Badge>;
+  return state === "enabled" ? (
+    <Badge>Compacted</Badge>
+  ) : (
+    <Badge tone="warning">Not compacted</Badge>
+  );
 }

@@ -1,7 +1,13 @@
 /** Creates, changes and deletes a topic. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { DEFAULT_PARTITIONS, DEFAULT_TOPIC, isTopicName, limits, storedSettings } from "../../base/index.ts";
+import {
+  DEFAULT_PARTITIONS,
+  DEFAULT_TOPIC,
+  isTopicName,
+  limits,
+  storedSettings,
+} from "../../base/index.ts";
 import type { TopicInfo } from "../../browser/index.ts";
 import {
   BYTE_UNITS,

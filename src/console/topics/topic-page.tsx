@@ -67,7 +67,13 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
     <PageHeader
       title={printable(name) || "Topic"}
       parent={{ title: "Topics", href: hrefOf("/topics") }}
-      badges={data?.totals.isInternal ? <Badge>Internal</Badge> : <CompactionBadge state={data?.topic.compaction} />}
+      badges={
+        data?.totals.isInternal ? (
+          <Badge>Internal</Badge>
+        ) : (
+          <CompactionBadge state={data?.topic.compaction} />
+        )
+      }
     />
   );
   if (error !== undefined && isMissing(error)) {

@@ -1,7 +1,14 @@
 /** The groups, partitions and settings of one topic. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
-import { DEFAULT_TOPIC, EFFECTIVE_SETTINGS, isCompactionSetting, printable, recordsIn, storedSettings } from "../../base/index.ts";
+import {
+  DEFAULT_TOPIC,
+  EFFECTIVE_SETTINGS,
+  isCompactionSetting,
+  printable,
+  recordsIn,
+  storedSettings,
+} from "../../base/index.ts";
 import type { TopicInfo, TopicReader } from "../../browser/index.ts";
 import { KIND_NAMES } from "../groups/names.tsx";
 import {
@@ -137,7 +144,9 @@ function settingsOf(topic: TopicInfo): Setting[] {
   const settings = storedSettings(topic);
   const effective = Object.entries(EFFECTIVE_SETTINGS)
     .filter(([name]) => topic.name !== DEFAULT_TOPIC || name.startsWith("retention."))
-    .filter(([name]) => !isCompactionSetting(name) || topic.compaction !== undefined || name in settings)
+    .filter(
+      ([name]) => !isCompactionSetting(name) || topic.compaction !== undefined || name in settings,
+    )
     .map(([name, { fallback }]): Setting => {
       const value = settings[name] ?? fallback;
       return { name, value, source: value === fallback ? "Default" : "Set" };
@@ -156,7 +165,9 @@ function meaningOf({ name, value }: Setting): string | undefined {
       ? formatBytes
       : undefined;
   if (format === undefined || !/^-?\d+$/.test(value)) return undefined;
-  return Number(value) < 0 || !Number.isSafeInteger(Number(value)) ? "Unlimited" : format(Number(value));
+  return Number(value) < 0 || !Number.isSafeInteger(Number(value))
+    ? "Unlimited"
+    : format(Number(value));
 }
 
 const SETTING_COLUMNS: readonly Column<Setting>[] = [

@@ -72,7 +72,10 @@ const totalsFields = {
   appended_records: field("integer", "The offsets that were ever assigned."),
   size_bytes: field(NUMBER_OR_NULL, "Null for `default`."),
 };
-const totals = { ...object(totalsFields), properties: { ...totalsFields, compaction: COMPACTION_STATE } };
+const totals = {
+  ...object(totalsFields),
+  properties: { ...totalsFields, compaction: COMPACTION_STATE },
+};
 
 export const STATUS_SCHEMAS: Json = {
   DurationCounts: object(

@@ -7,7 +7,8 @@ const settings = { type: "object", additionalProperties: { type: "string" } };
 
 export const COMPACTION_STATE: Json = {
   enum: ["enabled", "disabled"],
-  description: "Present if `cleanup.policy` has `compact`. `settings` omits `compaction.enabled=true`.",
+  description:
+    "Present if `cleanup.policy` has `compact`. `settings` omits `compaction.enabled=true`.",
 };
 
 function counts(...names: readonly string[]): { required: readonly string[]; properties: Json } {
