@@ -11,7 +11,9 @@ import { FakeClock } from "./testing/harness.ts";
 
 test("the removals of a partition wait for the end of its round of compaction", async () => {
   const planned = (offset: number) => () =>
-    Promise.resolve([0, 1].map((partition) => ({ topicId: 2, partition, offset, removedBytes: 0 })));
+    Promise.resolve(
+      [0, 1].map((partition) => ({ topicId: 2, partition, offset, removedBytes: 0 })),
+    );
   const log = {
     control: { logStart: {} },
     committedTopics: { table: { size: 1, all: [] } },

@@ -107,7 +107,8 @@ export class TotalRetention {
     let bytes = 0;
     for (const { sizeBytes } of all) bytes += sizeBytes;
     if (bytes > this.#options.bytesMax * limits.relocatedShareMax) return;
-    for (const partition of partitions) if (isCompacting?.(partition) !== true) relocate?.(partition);
+    for (const partition of partitions)
+      if (isCompacting?.(partition) !== true) relocate?.(partition);
   }
 
   /** Each copy of a larger state would cause the next cut, until no other record is left. */

@@ -182,7 +182,10 @@ describe("backup and restore", () => {
     ] as const) {
       await run("restore", at("backup"), "--data-dir", at(name), "--to-index", String(index));
       const input = await run("log", "export", at(name), "--topic", "prices", "--partition", "all");
-      const imported = await runCli(["log", "import", "-a", server.address, "-t", name], { env, input });
+      const imported = await runCli(["log", "import", "-a", server.address, "-t", name], {
+        env,
+        input,
+      });
       assert.equal(imported.code, 0, imported.stderr);
       assert.deepEqual(await recordsOf(server, name), records);
     }

@@ -172,7 +172,11 @@ export class BatchRetention {
       );
     }
     // Own batches whose size is not known exactly do not count, so that too few records never stay.
-    const removal = await this.#plan(copy, ruleWith(own.removedBytes ?? origin.appendedBytes), pass);
+    const removal = await this.#plan(
+      copy,
+      ruleWith(own.removedBytes ?? origin.appendedBytes),
+      pass,
+    );
     return removal && { ...removal, topicId: origin.topicId, partition: origin.partition };
   }
 

@@ -220,7 +220,8 @@ describe("an erasure", () => {
     const wanted = new Set(segmentsWith(disk, priceAt(0)));
     const rewritten = new Set<string>();
     disk.onCall = ({ kind, path }) => {
-      if (kind === "rename" && path.includes(".log")) rewritten.add(path.replace(/\.log.*/, ".log"));
+      if (kind === "rename" && path.includes(".log"))
+        rewritten.add(path.replace(/\.log.*/, ".log"));
     };
     await prices.erase(0);
     assert.deepEqual([await prices.read(), log.reclaimStatus.pendingErasures], [["-0", "a1"], 1]);
