@@ -16,7 +16,12 @@ test("a group gets the survivors in one run, also in a repeated call, and skips 
     await rig.produce(["a", "b", "a", "c", "a", "a", "d", "d"]);
     await compact(rig);
     await rig.produce(["a"]);
-    const poll = { ...POLL, runRecords: 100, requestId: "1", settings: { order: "partition" } } as const;
+    const poll = {
+      ...POLL,
+      runRecords: 100,
+      requestId: "1",
+      settings: { order: "partition" },
+    } as const;
     const run = await rig.leaseOne(poll);
     assert.deepEqual(offsetsOf([run]).slice(0, 4), [1, 3, 5, 7]);
     assert.deepEqual([rig.summary.lagRecords, rig.summary.leasedRecords], [5, run.records.length]);

@@ -87,7 +87,8 @@ export function finish(lane: Lane, to: number, outcome: "done" | "dead" | "skipp
   const { source } = lane;
   const { group } = source;
   const { context } = group;
-  const count = group.order === "partition" ? recordsBelow(lane, to, outcome === "done" ? 0 : 1) : 1;
+  const count =
+    group.order === "partition" ? recordsBelow(lane, to, outcome === "done" ? 0 : 1) : 1;
   lane.count -= count;
   source.pending -= count;
   if (group.order === "partition") {

@@ -30,7 +30,7 @@ const timeOf = (offset: number): number => 1_000 + offset;
 const start = (): Promise<TestServer> =>
   startTestServer({
     topics: [{ name: TOPIC, settings: COMPACT_AT_ONCE }],
-    settings: { compactionInterval: "1h" },
+    settings: { compactionInterval: 3_600_000 },
   });
 
 async function append({ agent }: TestServer, from: number, to: number): Promise<void> {
@@ -141,10 +141,14 @@ test("a fetch that waits across a switch has no record twice", async (t) => {
   const { replica } = server.agent;
   const records = replica.recordsAt(TO) ?? assert.fail();
   const waits = new Promise<() => void>((resolve) => {
-    t.mock.method(Object.getPrototypeOf(records) as typeof records, "onCommit", (wake: () => void) => {
-      resolve(wake);
-      return () => undefined;
-    });
+    t.mock.method(
+      Object.getPrototypeOf(records) as typeof records,
+      "onCommit",
+      (wake: () => void) => {
+        resolve(wake);
+        return () => undefined;
+      },
+    );
   });
   const answer = fetched(client, 0, { minBytes: 1_000, maxWaitMs: 60_000 });
   const wake = await waits;

@@ -23,12 +23,16 @@ async function fallBehind(cluster: Cluster): Promise<Server> {
   cluster.isolate(follower.id);
   for (let offset = 0; offset < COUNT; offset++) {
     const record = { key: bytesOf(offset === 0 ? "old" : "k"), value: new Uint8Array(500) };
-    await cluster.wait(running.appends.appendBatch(encodeBatch([record], { nowMs: 1 }), { to: TO }));
+    await cluster.wait(
+      running.appends.appendBatch(encodeBatch([record], { nowMs: 1 }), { to: TO }),
+    );
     // These keep the segments, so that the follower gets entries instead of a new start.
     if (offset % 4 === 0) await cluster.append(leader, "stays");
   }
   const withheldFrom = leader.opened.lastIndex + 1;
-  await cluster.wait(running.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE }));
+  await cluster.wait(
+    running.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE }),
+  );
   await cluster.run(5);
   await cluster.wait(running.compaction.look());
   assert.equal(running.recordsAt(TO)?.ownLowestOffset, COUNT);

@@ -321,7 +321,9 @@ class Read {
       const readAt = (offset: number): Promise<readonly Uint8Array[]> =>
         room.reading(wanted, () => log.read(offset, wanted, signal, isolation));
       let read =
-        cached ?? (await this.#ahead.take(log, this.#next, isolation)) ?? (await readAt(this.#next));
+        cached ??
+        (await this.#ahead.take(log, this.#next, isolation)) ??
+        (await readAt(this.#next));
       if (isolation === "uncommitted" && read.some(isGapBatch))
         read = await pastGaps(read, log.highWatermark, readAt);
       if (this.#repeats(read)) {

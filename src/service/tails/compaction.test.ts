@@ -22,6 +22,7 @@ import {
   replaceRecords,
   seededRandom,
   splitBatches,
+  stampBatch,
 } from "../../base/index.ts";
 import type { DecodedRecord, Random } from "../../base/index.ts";
 import { CONSUME_RESPONSES } from "../../grpc/consume-stream.ts";
@@ -67,7 +68,7 @@ function largeBatchOf(from: number, to: number): Uint8Array {
     return withoutRecords(all, (offset) => offset < delta).subarray(BATCH_OVERHEAD_BYTES);
   });
   const batch = replaceRecords(header, gzipSync(Buffer.concat(records)), BATCH_CODEC.gzip);
-  new DataView(batch.buffer).setUint32(4, from);
+  stampBatch(batch, from, 3);
   return batch;
 }
 

@@ -1,4 +1,11 @@
-import { assert, batchBaseOffset, batchEndOffset, isCompressed, ProglogError, Semaphore } from "../../base/index.ts";
+import {
+  assert,
+  batchBaseOffset,
+  batchEndOffset,
+  isCompressed,
+  ProglogError,
+  Semaphore,
+} from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import { inflateBatch } from "../../compression/index.ts";
 import type { PartitionReader } from "../topics.ts";

@@ -265,7 +265,8 @@ export class TailStream extends TailEntry implements TailReader {
   #knownPage(): Page | undefined {
     const offset = this.#offset;
     if (this.#trims) return undefined;
-    const same = this.format.kind === "records" ? this.#cache.find(this.#pageKey, offset) : undefined;
+    const same =
+      this.format.kind === "records" ? this.#cache.find(this.#pageKey, offset) : undefined;
     return same ?? this.#cache.find(offset, offset);
   }
 
