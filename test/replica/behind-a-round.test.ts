@@ -36,13 +36,18 @@ async function fallBehind(cluster: Cluster): Promise<Server> {
   await cluster.run(5);
   await cluster.wait(running.compaction.look());
   assert.equal(running.recordsAt(TO)?.ownLowestOffset, COUNT);
-  await cluster.wait(leader.opened.reclaim());
-  await cluster.restart(leader, { keep: "all" });
+  const others = cluster.servers.filter((each) => each !== follower);
+  await cluster.caughtUp(leader, ...others.map(({ id }) => id));
+  for (const server of others) await cluster.wait(server.opened.reclaim());
+  // The originals also leave their memory.
+  for (const server of others) await cluster.restart(server, { keep: "all" });
 
-  cluster.lose = (message) => {
-    if (message.to !== follower.id || !("entries" in message)) return false;
+  cluster.lose = (envelope) => {
+    if (envelope.to !== follower.id || envelope.kind !== "raft") return false;
+    const { message } = envelope;
+    if (message.kind !== "appendEntries") return false;
     const entries = message.entries.filter(({ index }) => index < withheldFrom);
-    follower.replica?.receive({ ...message, entries });
+    follower.replica?.receive({ ...envelope, message: { ...message, entries } });
     return true;
   };
   cluster.heal();
