@@ -23,7 +23,7 @@ class MemoryTopic implements TableSource {
   readonly warnings: string[] = [];
   wallMs = 0;
   timer: (() => void) | undefined;
-  #wake: (() => void) | undefined;
+  readonly #waiting: (() => void)[] = [];
 
   /** The monotonic time stands, as in a computer that sleeps. */
   readonly clock: Clock = {
@@ -54,7 +54,7 @@ class MemoryTopic implements TableSource {
   }
 
   wake(): void {
-    this.#wake?.();
+    for (const resolve of this.#waiting.splice(0)) resolve();
   }
 
   /** As after two rounds, when the tombstone has expired too. */
@@ -80,7 +80,7 @@ class MemoryTopic implements TableSource {
       if (record !== undefined && !(follow && this.isStalled)) {
         position[record.partition] = record.offset + 1;
         yield record;
-      } else if (follow) await new Promise<void>((resolve) => (this.#wake = resolve));
+      } else if (follow) await new Promise<void>((resolve) => this.#waiting.push(resolve));
       else return;
     }
   }
