@@ -14,6 +14,7 @@ import {
   encodeRemovals,
   encodeTopicChange,
   isRemovedIn,
+  TopicRows,
   TopicTable,
   withoutRemoved,
 } from "../../src/log/index.ts";
@@ -162,6 +163,26 @@ test("changes of another partition leave a round alone, and a deletion takes all
   rig.put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "delete", topicId: PLACE.topicId }));
   assert.deepEqual([[...log.topics.copies], log.topics.unfinishedCopy], [[], undefined]);
   assert.equal(log.topics.partitionCount, 0);
+});
+
+test("the rows of copies are stored among those of topics, in the order of their ids", async () => {
+  const { rig, log } = await start();
+  const create = (name: string): number => {
+    const change = { kind: "create", name, partitions: 1, settings: {} } as const;
+    rig.put(ENTRY_TYPE.topic, encodeTopicChange(change));
+    return log.lastIndex;
+  };
+  await rig.round();
+  await rig.round();
+  const ids = [2, 2, rig.row.copy?.topicId, create("x"), await rig.begin(), create("y")];
+  const bytes = log.topics.encode();
+  const rows = new TopicRows(bytes);
+  const stored = Array.from({ length: rows.count }, (_, at) => rows.at(at).topicId);
+  assert.deepEqual(stored, ids);
+  const restored = new TopicTable();
+  restored.restore(bytes);
+  assert.deepEqual(restored.partition(PLACE)?.copy?.state, rig.row.copy?.state);
+  assert.equal(restored.unfinishedCopy?.topicId, ids[4]);
 });
 
 test("steps that do not fit the table are refused", async () => {

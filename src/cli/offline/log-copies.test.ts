@@ -10,22 +10,28 @@ import { makeFolder } from "../../../test/support/program.ts";
 import { runCli } from "../../../test/support/server.ts";
 import { openLog } from "../../embedded/index.ts";
 import type { EmbeddedRecords } from "../../embedded/index.ts";
+import { encodeTransaction, ENTRY_TYPE, NEW_PRODUCER_ID } from "../../log/index.ts";
+import type { Log } from "../../log/index.ts";
 
 type Json = Record<string, unknown>;
 
 const OPTIONS = { freeBytesMin: 0 };
+
+function putInto(engine: Log): Put {
+  return (type, payload) => {
+    const { lastTerm: term, nextOffset: baseOffset, lastAppendedAt: appendedAt } = engine;
+    const index = engine.lastIndex + 1;
+    engine.append({ index, term, type, baseOffset, appendedAt, recordCount: 0, payload });
+    return engine.sync();
+  };
+}
 
 /** A record of `default`, then a copy with the offsets 1 and 2, the offset 3, and an unfinished copy. */
 async function makeLog(t: TestContext): Promise<string> {
   const dataDir = join(makeFolder(t), "data");
   await using log = await openLog(dataDir, OPTIONS);
   const { engine } = log;
-  const put: Put = (type, payload) => {
-    const { lastTerm: term, nextOffset: baseOffset, lastAppendedAt: appendedAt } = engine;
-    const index = engine.lastIndex + 1;
-    engine.append({ index, term, type, baseOffset, appendedAt, recordCount: 0, payload });
-    return engine.sync();
-  };
+  const put = putInto(engine);
   const write = (key: string, value: string) => log.topic("prices").append([{ key, value }]);
   await log.append([{ value: "plain" }]);
   await log.createTopic("prices", { settings: { "cleanup.policy": "compact" } });
@@ -98,4 +104,13 @@ test("openLog reads a copy, and truncates only what follows the last round", asy
   await prices.truncateFront(2);
   await log.truncateBack(1);
   assert.deepEqual(await offsetsIn(prices), [2, 3]);
+});
+
+test("openLog does not truncate the entry of a transaction", async (t) => {
+  await using log = await openLog(await makeLog(t), OPTIONS);
+  await log.append([{ value: "later" }]);
+  const producer = { id: NEW_PRODUCER_ID, epoch: 0 };
+  const init = { producer, transactionalId: "x", owner: "", timeoutMs: 1, previous: undefined };
+  await putInto(log.engine)(ENTRY_TYPE.transaction, encodeTransaction({ kind: "init", ...init }));
+  await assert.rejects(log.truncateBack(1), { code: "CONFIGURATION", message: /transaction/ });
 });
