@@ -1,5 +1,4 @@
 import { batchBytesMax } from "../base/limits.ts";
-import type { CompactionLimits } from "./compaction/options.ts";
 
 export * from "../log/limits.ts";
 export * from "../raft/limits.ts";
@@ -122,8 +121,23 @@ export const transactionAbortRetryMs = 1_000;
 /** A new leader leaves each open transaction at least this time, or its timeout if that is shorter. */
 export const transactionGraceMs = 5_000;
 
-/** The defaults of `CompactionLimits`. */
-export const compaction: CompactionLimits = {
+type CompactionLimit =
+  | "intervalMs"
+  | "recentMs"
+  | "retryMs"
+  | "keyTableBytesMax"
+  | "recordsMax"
+  | "stepBytes"
+  | "spanRecordsMin"
+  | "batchBytesMax"
+  | "bytesPerSecond"
+  | "uncommittedBytesMax"
+  | "loopShare"
+  | "spaceFactor"
+  | "smallCopyBytes";
+
+/** The limits of compaction that options can replace. */
+export const compaction: Readonly<Record<CompactionLimit, number>> = {
   /** The time between two searches for due rounds. */
   intervalMs: 10_000,
   /** The newest records stay for this time, so that consumers near the end see every update. */
@@ -134,13 +148,13 @@ export const compaction: CompactionLimits = {
   keyTableBytesMax: 64 * MiB,
   /** The records of one round. Their bitmap has 32 MiB. */
   recordsMax: 2 ** 28,
-  /** The work between two turns of the event loop: less than a millisecond. */
-  stepBytes: 256 * KiB,
+  /** The work between two turns of the event loop: about 0.25 ms, which the shortest timer pays for. */
+  stepBytes: 64 * KiB,
   /** Spans without a surviving record are read only once. All spans of a round need at most 4 MiB. */
   spanRecordsMin: 1_024,
-  /** A batch of the copy, before compression. A single larger record is allowed. */
-  batchBytesMax: 256 * KiB,
-  /** The copy passes through the disks and the network of all servers, beside the appends of clients. */
+  /** A batch of the copy, before compression. Appends wait for its fsync. A single larger record is allowed. */
+  batchBytesMax: 64 * KiB,
+  /** The copy passes through the disks and the network of all servers, beside the appends of clients. 0: no limit. */
   bytesPerSecond: 16 * MiB,
   uncommittedBytesMax: 1 * MiB,
   /** The share of the event loop while clients append. */

@@ -2,7 +2,6 @@
 import { ProglogError, withFields } from "../../base/index.ts";
 import { checkCompaction, encodeCompaction, ENTRY_TYPE } from "../../log/index.ts";
 import type { CompactionStep, EntryType, PartitionId, TopicTable } from "../../log/index.ts";
-import type { DecisionRound } from "./append-rules.ts";
 
 /** Batches that continue the unfinished copy. */
 export interface CopyAppend {
@@ -47,7 +46,7 @@ export function needsSpace({ step }: CompactionContent): boolean {
 /** The entry for a proposal. Throws the reason to refuse it. The log must have all earlier entries. */
 export function compactionEntry(
   content: CompactionContent,
-  { term, appendedAt }: DecisionRound,
+  { term, appendedAt }: { readonly term: number; readonly appendedAt: number },
   topics: TopicTable,
 ): { readonly type: EntryType; readonly payload: Uint8Array } {
   const { step } = content;

@@ -19,7 +19,7 @@ const KEPT_SHARE = 0.75;
 /** A later share is chosen to fill the table this far. */
 const PLANNED_USE = 0.9;
 /** Moving an entry takes as long as reading this number of bytes, and clearing a slot as one byte. */
-const ENTRY_WORK_BYTES = 64;
+const ENTRY_WORK_BYTES = 32;
 const ENTRIES_PER_STEP = 1_024;
 const SLOTS_PER_STEP = 64 * 1_024;
 

@@ -1,24 +1,8 @@
 import { withFields } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
-/** The limits of rounds. `limits.ts` has the defaults, and their reasons. */
-export interface CompactionLimits {
-  readonly intervalMs: number;
-  readonly recentMs: number;
-  readonly retryMs: number;
-  /** At least 64. */
-  readonly keyTableBytesMax: number;
-  readonly recordsMax: number;
-  readonly stepBytes: number;
-  readonly spanRecordsMin: number;
-  readonly batchBytesMax: number;
-  /** 0: no limit. */
-  readonly bytesPerSecond: number;
-  readonly uncommittedBytesMax: number;
-  readonly loopShare: number;
-  readonly spaceFactor: number;
-  readonly smallCopyBytes: number;
-}
+/** `limits.compaction` has the defaults, and their reasons. The table of keys needs 64 bytes or more. */
+export type CompactionLimits = typeof limits.compaction;
 
 export interface CompactionCodecs {
   /** The records of a compressed batch. Rejects with a `ProglogError` if they cannot be decoded. */

@@ -8,8 +8,8 @@ const UNMEASURED_BYTES_PER_MS = 512 * 1024;
 const SLEEP_MS_MIN = 1;
 /** Copying that is late may catch up by this time. */
 const CREDIT_MS_MAX = 20;
-/** Without clients, reads are this many steps large. */
-const IDLE_READ_STEPS = 4;
+/** The size of a read in steps, with and without clients. */
+const READ_STEPS = { busy: 4, idle: 16 } as const;
 
 export interface PaceDeps extends Pick<ReplicaPorts, "clock" | "schedule"> {
   readonly log: Pick<ReplicaLog, "nextOffset" | "topics">;
@@ -48,7 +48,7 @@ export class Pace {
   }
 
   get readBytes(): number {
-    return this.#deps.limits.stepBytes * (this.isBusy ? 1 : IDLE_READ_STEPS);
+    return this.#deps.limits.stepBytes * (this.isBusy ? READ_STEPS.busy : READ_STEPS.idle);
   }
 
   /** Whether the step is used up, so that `pause` must be called. */
