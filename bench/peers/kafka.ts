@@ -1,10 +1,8 @@
-import { execFile, spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
-import { once } from "node:events";
+import { execFile } from "node:child_process";
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
 import { promisify } from "node:util";
+import { JavaProgram } from "./java-program.ts";
 import { KAFKA_VERSION, kafkaClassPath } from "./kafka-jars.ts";
 import { findProgram, freePort, launch } from "./programs.ts";
 import type { Launched } from "./programs.ts";
@@ -69,28 +67,20 @@ export class KafkaSetup {
 
 /** Kafka's Java client in its own process (`KafkaDriver.java`), for Kafka's server and for ours. */
 export class KafkaDriver implements AsyncDisposable {
-  readonly #process: ChildProcess;
-  readonly #answers: AsyncIterator<string>;
+  readonly #program: JavaProgram;
 
-  private constructor(process: ChildProcess, answers: AsyncIterator<string>) {
-    this.#process = process;
-    this.#answers = answers;
+  private constructor(program: JavaProgram) {
+    this.#program = program;
   }
 
   /** Throws `PeerAbsent` without Java or Kafka's jars. */
   static async start(): Promise<KafkaDriver> {
-    const source = join(import.meta.dirname, "KafkaDriver.java");
-    const child = spawn(findProgram("java"), ["-cp", kafkaClassPath(), source], {
-      stdio: ["pipe", "pipe", "ignore"],
-    });
-    await once(child, "spawn");
-    const lines = createInterface({ input: child.stdout });
-    return new KafkaDriver(child, lines[Symbol.asyncIterator]());
+    return new KafkaDriver(await JavaProgram.start("KafkaDriver.java"));
   }
 
   /** Creates a topic. `isSynced`: Kafka fsyncs each append to it. */
   async create(address: string, topic: string, isSynced: boolean, partitions = 1): Promise<void> {
-    await this.#call("create", address, topic, String(isSynced), partitions);
+    await this.#program.call("create", address, topic, String(isSynced), partitions);
   }
 
   /**
@@ -103,48 +93,37 @@ export class KafkaDriver implements AsyncDisposable {
     producers: number,
     forMs: number,
   ): Promise<{ readonly commits: number; readonly seconds: number }> {
-    const answer = await this.#call("commit", address, topic, producers, forMs);
+    const answer = await this.#program.call("commit", address, topic, producers, forMs);
     const [commits = NaN, seconds = NaN] = answer.split(" ").map(Number);
     return { commits, seconds };
   }
 
   /** Checks that each partition of the topic has exactly this number of committed records. */
   async checkCommitted(address: string, topic: string, count: number): Promise<void> {
-    await this.#call("committed", address, topic, count);
+    await this.#program.call("committed", address, topic, count);
   }
 
   /** Appends the values from `from` to `to`. Returns the records per second. */
   async produce(address: string, topic: string, from: number, to: number): Promise<number> {
-    return (to - from) / Number(await this.#call("produce", address, topic, from, to));
+    return (to - from) / Number(await this.#program.call("produce", address, topic, from, to));
   }
 
   /** Reads from the start of the topic. Returns the records per second. */
   async read(address: string, topic: string, count: number): Promise<number> {
-    return count / Number(await this.#call("read", address, topic, count));
+    return count / Number(await this.#program.call("read", address, topic, count));
   }
 
   /** Compares the first records of the topic with the values that were sent, or with kcat's lines. */
   async check(address: string, topic: string, count: number, areLines: boolean): Promise<void> {
-    await this.#call("check", address, topic, count, String(areLines));
+    await this.#program.call("check", address, topic, count, String(areLines));
   }
 
   /** Resolves when a server that is starting has acknowledged one record. */
   async first(address: string, topic: string): Promise<void> {
-    await this.#call("first", address, topic);
+    await this.#program.call("first", address, topic);
   }
 
-  async #call(...words: readonly (string | number)[]): Promise<string> {
-    this.#process.stdin?.write(`${words.join(" ")}\n`);
-    const next = await this.#answers.next();
-    const answer = next.done === true ? "failed the process has ended" : next.value;
-    if (answer.startsWith("ok ")) return answer.slice("ok ".length);
-    throw new Error(`Kafka's client, ${words.join(" ")}: ${answer}`);
-  }
-
-  async [Symbol.asyncDispose](): Promise<void> {
-    if (this.#process.exitCode !== null || this.#process.signalCode !== null) return;
-    const exited = once(this.#process, "exit");
-    this.#process.stdin?.end();
-    await exited;
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.#program[Symbol.asyncDispose]();
   }
 }

@@ -27,6 +27,7 @@ export type RowName =
   | "kafka-start"
   | "kafka-groups"
   | "kafka-transactions"
+  | "compaction"
   | "open-log"
   | "tail-latency"
   | "idle-streams"
@@ -140,6 +141,11 @@ export const ROWS: Readonly<Record<RowName, ListedRow>> = {
     title: "commits of Kafka's Java client, against Apache Kafka with and without fsync",
     load: () => import("./kafka/kafka-transactions.ts"),
     minutesMax: 8,
+  },
+  compaction: {
+    title: "compaction of 1 GB: time, memory, space, reads and appends, against Apache Kafka",
+    load: () => import("./kafka/compaction.ts"),
+    minutesMax: 12,
   },
   "open-log": {
     title: "opening a log of 10 MB, 1 GB and (--full) 10 GB: time and memory",
