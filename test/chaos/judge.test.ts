@@ -107,7 +107,7 @@ describe("a run is judged", () => {
     const nothing = { stormSeconds: 60, healedMs: 0, events: [], leaderships: [] };
     const figures = figuresOf(new Histories(), nothing);
     const messages = checkVacuity(figures, 12).map(({ message }) => message);
-    assert.equal(messages.length, 11, messages.join("\n"));
+    assert.equal(messages.length, 12, messages.join("\n"));
   });
 
   test("an existing topic is unknown to a server", () => {

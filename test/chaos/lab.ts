@@ -42,6 +42,13 @@ export interface LabOptions {
 /** `AAECAwQF…`: gossip outside of loopback is always encrypted. */
 const GOSSIP_KEY = Buffer.from(Array.from({ length: 32 }, (_, i) => i)).toString("base64");
 const FLAGS = ["--insecure", "--log-level", "info"] as const;
+/** The table of keys is so small that later rounds need several passes. */
+const COMPACTION = [
+  "--compaction-interval",
+  "500ms",
+  "--compaction-key-table-bytes",
+  "2KiB",
+] as const;
 const LOG_FORMAT = ["--log-format", "json", "--gossip-key", GOSSIP_KEY] as const;
 
 const OPERATOR_TIMEOUT_MS = 5_000;
@@ -126,6 +133,7 @@ export class Lab {
     const others = this.places.filter((other) => other !== place);
     const seeds = others.map(({ host }) => `${host.address}:${host.gossipPort}`);
     const flags = ["--data-dir", dataDir, "--node-name", name, ...FLAGS, ...LOG_FORMAT];
+    flags.push(...COMPACTION);
     flags.push("--rpc-port", String(host.rpcPort), "--advertise-rpc-addr", host.rpcAddress);
     flags.push("--bind-addr", `${host.address}:${host.gossipPort}`);
     flags.push("--start-join-addrs", seeds.join(","));

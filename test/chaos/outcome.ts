@@ -19,6 +19,9 @@ export interface Figures {
   readonly topicsRecreated: number;
   /** Records whose content was erased. */
   readonly erased: number;
+  /** The rounds of compaction that readers noticed, and the records that they found removed. */
+  readonly compactions: number;
+  readonly compacted: number;
   /** Acknowledged or rejected. */
   readonly answeredConditional: number;
   readonly refused: number;
@@ -87,7 +90,7 @@ export interface Measured {
 
 export function figuresOf(histories: Histories, measured: Measured): Figures {
   const { stormSeconds, healedMs, events, leaderships } = measured;
-  const { journal, all, default: main, recreated } = histories;
+  const { journal, all, default: main, recreated, compacted } = histories;
   const latenciesMs = journal.seconds.flatMap((second) => second.latenciesMs);
   const { idempotent, plain, conditional, atomic } = journal.tally;
   return {
@@ -101,6 +104,8 @@ export function figuresOf(histories: Histories, measured: Measured): Figures {
     acknowledgedInTopics: journal.acknowledged - main.acknowledged.size,
     topicsRecreated: recreated.reduce((sum, topic) => sum + topic.recreations, 0),
     erased: all.reduce((sum, { erasedCount }) => sum + erasedCount, 0),
+    compactions: compacted.reduce((sum, { rounds }) => sum + rounds, 0),
+    compacted: compacted.reduce((sum, { removedCount }) => sum + removedCount, 0),
     answeredConditional: conditional + journal.mismatches,
     refused: journal.refused,
     unknown: journal.unknown,
@@ -123,6 +128,7 @@ const ACKED_SHARE_MIN = 0.2;
 const SECONDS_PER_LEADER_MAX = 30;
 const SECONDS_PER_KIND_MAX = 12;
 const SECONDS_PER_RECREATION_MAX = 60;
+const SECONDS_PER_COMPACTION_MAX = 30;
 
 /** V1: a run with too few events for its length proves nothing. */
 export function checkVacuity(figures: Figures, kindsPossible: number): Violation[] {
@@ -148,6 +154,8 @@ export function checkVacuity(figures: Figures, kindsPossible: number): Violation
   const recreations = Math.floor(stormSeconds / SECONDS_PER_RECREATION_MAX);
   need("topics created again", figures.topicsRecreated, recreations);
   need("erased records", figures.erased, 1);
+  const compactions = Math.floor(stormSeconds / SECONDS_PER_COMPACTION_MAX);
+  need("rounds of compaction", figures.compactions, compactions);
   const freshReads = Math.ceil(stormSeconds * FRESH_READS_PER_SECOND_MIN);
   need("linearizable reads", linearizableReads, freshReads);
   need("changes of the leader", leaderChanges, Math.floor(stormSeconds / SECONDS_PER_LEADER_MAX));

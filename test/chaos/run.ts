@@ -6,6 +6,7 @@ import type { Drained } from "./drain.ts";
 import { judgeAll } from "./judge.ts";
 import { Lab } from "./lab.ts";
 import { runClients } from "./load/clients.ts";
+import { checkCompacted } from "./load/compacted-clients.ts";
 import { Histories } from "./load/histories.ts";
 import type { History } from "./load/history.ts";
 import type { Journal } from "./load/journal.ts";
@@ -81,7 +82,7 @@ async function storm(lab: Lab, options: RunOptions): Promise<Outcome> {
   const begun = performance.now();
   try {
     await formed(lab, watch);
-    await createTopics(lab);
+    await createTopics(lab, histories);
     const clients = runClients(lab, histories, seed, writersOver.signal);
     const telling = tell(options, journal, watch, nemesis, over.signal);
     const end = setTimeout(() => over.abort(), minutes * 60_000);
@@ -99,6 +100,7 @@ async function storm(lab: Lab, options: RunOptions): Promise<Outcome> {
     await within(WRITERS_PATIENCE_MS, clients, () =>
       journal.violate("L2", "clients still wait for answers after the end of all faults"),
     );
+    await checkCompacted(lab, histories.compacted);
     drained = await drain(lab, histories);
   } catch (error) {
     over.abort();

@@ -38,6 +38,9 @@ const RECORDS = 0;
 const TOPIC_RECORDS = 6;
 /** The length of a batch whose records are removed. */
 const BATCH_HEADER = 61;
+/** In a compacted copy, the former size of a batch has this bit, and follows these bytes. */
+const OF_COPY = 2 ** 31;
+const ORIGIN_BYTES = 20;
 
 /** Reads the log from its files. An incomplete last frame counts as not written. */
 export function readDirectory(dataDir: string): FoundLog {
@@ -168,11 +171,16 @@ function hasErased(batch: Buffer): boolean {
 /** The size of a topic's batch when it was appended. */
 function formerSize(batch: Buffer): number {
   if (batch.length === BATCH_HEADER) return batch.readUInt32BE(17);
-  return hasErased(batch) ? batch.readUInt32LE(batch.length - 4) : batch.length;
+  return hasErased(batch) ? batch.readUInt32LE(batch.length - 4) % OF_COPY : batch.length;
+}
+
+function isOfCopy(batch: Buffer): boolean {
+  return hasErased(batch) && batch.readUInt32LE(batch.length - 4) >= OF_COPY;
 }
 
 /** A batch of a topic without the former size, which follows if records of it are erased. */
 export function withoutSize(batch: Buffer): Buffer {
+  if (isOfCopy(batch)) return batch.subarray(0, -4 - ORIGIN_BYTES);
   return hasErased(batch) ? batch.subarray(0, -4) : batch;
 }
 
@@ -181,7 +189,10 @@ function restOf({ type, payload }: Read): { readonly rest: Buffer; readonly isWh
   const pieces: Buffer[] = [];
   let isWhole = true;
   const take = (batch: Buffer): void => {
-    isWhole &&= batch.length > BATCH_HEADER && !hasErased(batch);
+    // All batches of a copy have the attribute of erased ones.
+    isWhole &&= isOfCopy(batch)
+      ? formerSize(batch) === withoutSize(batch).length
+      : batch.length > BATCH_HEADER && !hasErased(batch);
     const size = Buffer.alloc(4);
     if (type === TOPIC_RECORDS) size.writeUInt32BE(formerSize(batch));
     pieces.push(size, batch.subarray(0, 8), batch.subarray(12, 17));
@@ -233,7 +244,7 @@ function nextFrame(bytes: Buffer, from: number): number | undefined {
 }
 
 /**
- * The values of one RecordBatch; undefined for each removed record. Throws if the batch is invalid or
+ * The values of one RecordBatch; undefined for each offset without one. Throws if the batch is invalid or
  * has another offset.
  */
 export function readBatch(batch: Buffer, baseOffset: number): (string | undefined)[] {
@@ -244,21 +255,22 @@ export function readBatch(batch: Buffer, baseOffset: number): (string | undefine
   if (batch.readInt32BE(8) !== batch.length - 12) fail("has another length");
   if (batch.readInt8(16) !== 2) fail("has another magic");
   const count = batch.readInt32BE(57);
-  if (batch.length === BATCH_HEADER) return Array.from({ length: count }, () => undefined);
+  const values = new Array<string | undefined>(batch.readInt32BE(23) + 1).fill(undefined);
+  if (batch.length === BATCH_HEADER) return values;
   if (crc32c(batch.subarray(21)) !== batch.readUInt32BE(17)) fail("does not match its checksum");
   const isGzip = (batch.readInt16BE(21) & 7) === 1;
   const packed = batch.subarray(61);
   const reader = new VarintReader(isGzip ? gunzipSync(packed) : packed);
-  return Array.from({ length: count }, () => {
+  for (let left = count; left > 0; left--) {
     const end = reader.varint() + reader.at;
     reader.at += 1;
     reader.varint();
-    reader.varint();
+    const offsetDelta = reader.varint();
     reader.bytes();
-    const value = reader.bytes();
+    values[offsetDelta] = reader.bytes().toString();
     reader.at = end;
-    return value.toString();
-  });
+  }
+  return values;
 }
 
 class VarintReader {

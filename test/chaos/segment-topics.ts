@@ -23,6 +23,7 @@ interface Partition {
 }
 
 interface Topic {
+  /** Empty for the copy of a compacted partition. */
   readonly name: string;
   readonly partitions: Partition[];
 }
@@ -30,7 +31,9 @@ interface Topic {
 const TOPIC_RECORDS = 6;
 const TOPIC = 7;
 const REMOVAL = 8;
+const COMPACTION = 10;
 const [CREATE, CHANGE] = [0, 1];
+const [BEGIN, SWITCH] = [0, 1];
 
 const SIDE_HEAD = 144;
 /** The version of a state that has topics. */
@@ -50,6 +53,7 @@ export function readPartitions(dataDir: string, log: FoundLog): FoundPartitions 
     ["default", new Map(recordsOf(log).map(({ offset, value }) => [offset, value]))],
   ]);
   for (const { name, partitions: ofTopic } of topics.values()) {
+    if (name === "") continue;
     for (const [number, { values }] of ofTopic.entries()) {
       partitions.set(`${name}/${number}`, values);
     }
@@ -85,6 +89,7 @@ function topicsBefore(dataDir: string, firstIndex: number): Map<number, Topic> {
 function fits(entry: FoundEntry, topics: Map<number, Topic>): boolean {
   if (entry.type === TOPIC_RECORDS) return addBatches(entry, topics);
   if (entry.type === TOPIC) return changeTopic(entry, topics);
+  if (entry.type === COMPACTION) return compact(entry, topics);
   return entry.type !== REMOVAL || removesKnown(entry, topics);
 }
 
@@ -121,6 +126,20 @@ function changeTopic({ payload, index }: FoundEntry, topics: Map<number, Topic>)
     topic.partitions.push({ next: 0, values: new Map() });
   }
   return true;
+}
+
+/** Returns false if the partition is unknown, or if a switch is not at the end of its copy. */
+function compact({ payload, index }: FoundEntry, topics: Map<number, Topic>): boolean {
+  const kind = payload.readUInt32LE(0);
+  const origin = topics.get(u64(payload, 8))?.partitions[payload.readUInt32LE(4)];
+  const [copyId, offset] = [u64(payload, 16), u64(payload, 24)];
+  if (origin === undefined || offset > origin.next) return false;
+  if (kind === BEGIN) {
+    topics.set(index, { name: "", partitions: [{ next: offset, values: new Map() }] });
+    return true;
+  }
+  if (kind !== SWITCH) return topics.delete(copyId);
+  return topics.get(copyId)?.partitions[0]?.next === offset;
 }
 
 /** Their records can still be in the files. Returns false if a partition is unknown. */

@@ -1,5 +1,6 @@
 import { seededRandom } from "../../../src/base/index.ts";
 import type { Lab } from "../lab.ts";
+import { keyReader, keyWriter, tableReader } from "./compacted-clients.ts";
 import type { Histories } from "./histories.ts";
 import type { History } from "./history.ts";
 import { recordDeleter, recordEraser, topicRecreator } from "./operators.ts";
@@ -24,7 +25,7 @@ export async function runClients(
     client: (timeoutMs) => lab.client(timeoutMs),
   });
   const operator = (): Operator => ({ lab, histories, ...next(undefined) });
-  const { default: main, topics, atomic } = histories;
+  const { default: main, topics, atomic, compacted } = histories;
   const twice = (run: (n: number) => Promise<void>): Promise<void>[] => [0, 1].map(run);
 
   const ofDefault = [
@@ -56,5 +57,17 @@ export async function runClients(
       ]),
     ),
   ];
-  await Promise.all([...ofDefault, ...consumersOf(main), ...ofTopics, ...ofSeveral]);
+  const keyWriters = Promise.all(compacted.map((model) => keyWriter(next(model))));
+  const ofCompacted = [
+    keyWriters,
+    tableReader(next(compacted), keyWriters),
+    ...compacted.flatMap((model) => [keyReader(next(model), false), keyReader(next(model), true)]),
+  ];
+  await Promise.all([
+    ...ofDefault,
+    ...consumersOf(main),
+    ...ofTopics,
+    ...ofSeveral,
+    ...ofCompacted,
+  ]);
 }

@@ -1,3 +1,4 @@
+import { CompactedPartition } from "./compacted-partition.ts";
 import { History } from "./history.ts";
 import { Journal } from "./journal.ts";
 import type { RecreatedTopic } from "./recreated-topic.ts";
@@ -19,6 +20,9 @@ export class Histories {
   /** The partitions of different topics that get the same appends to several topics. */
   readonly atomic: readonly History[] = this.topics.slice(-2);
   readonly recreated: RecreatedTopic[] = [];
+  readonly compacted: readonly CompactedPartition[] = [0, 1].map(
+    (partition) => new CompactedPartition(this.journal, partition),
+  );
 
   get all(): readonly History[] {
     const recreated = this.recreated.flatMap(({ histories }) => histories);

@@ -5,6 +5,8 @@ import type { Random } from "../../../src/base/index.ts";
 import type { ClusterClient } from "../../../src/client/index.ts";
 import type { Lab } from "../lab.ts";
 import { waitUnless } from "../wait.ts";
+import { COMPACTED_SETTINGS } from "./compacted-clients.ts";
+import { COMPACTED_TOPIC } from "./compacted-partition.ts";
 import type { Histories } from "./histories.ts";
 import { TOPICS } from "./histories.ts";
 import type { History } from "./history.ts";
@@ -27,13 +29,17 @@ const AFTER_FAILURE_MS = 100;
 const CREATE_ATTEMPTS_MAX = 100;
 
 /** Creates the topics that exist for the whole run. Call this before there are faults. */
-export async function createTopics(lab: Lab): Promise<void> {
+export async function createTopics(lab: Lab, { compacted }: Histories): Promise<void> {
   await using operator = lab.operator();
-  for (const [name, partitions] of Object.entries(TOPICS)) {
+  const topics = [
+    ...Object.entries(TOPICS).map(([name, partitions]) => ({ name, partitions, settings: {} })),
+    { name: COMPACTED_TOPIC, partitions: compacted.length, settings: COMPACTED_SETTINGS },
+  ];
+  for (const topic of topics) {
     // Topics are rejected until the leader knows the versions of all servers.
     for (let attempt = 1; ; attempt++) {
       try {
-        await operator.ask("CreateTopic", { name, partitions, settings: {} });
+        await operator.ask("CreateTopic", topic);
         break;
       } catch (caught) {
         if (ProglogError.from(caught).code === "TOPIC_EXISTS") break;
