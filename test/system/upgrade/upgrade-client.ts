@@ -3,8 +3,8 @@
  * client of some version. Two versions cannot share a process, because both register the scheme `proglog`.
  *
  * It appends and follows the log until it receives a message. Then it compares its acknowledgements with the log. It
- * sends a message for each acknowledgement, and for each append with an unknown outcome. Any other failed call ends the
- * process with an error.
+ * sends a message whenever all writers and the follower have advanced, and for each append with an unknown outcome. Any
+ * other failed call ends the process with an error.
  */
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -28,6 +28,20 @@ const lastValue = `${name} ends`;
 const acknowledged = new Map<number, string>();
 /** The values of the whole log, in its order. */
 const followed: string[] = [];
+const PARTS = ["a", "b", "p", "follower"];
+/** The parts that have not advanced since the last message. */
+let awaited = new Set(PARTS);
+let phase = "writing";
+const late = setTimeout(sayProgress, LATE_MS).unref();
+
+/** One part that hangs stops the messages, so that the test fails in the step that caused it. */
+function advanced(part: string): void {
+  awaited.delete(part);
+  if (awaited.size > 0) return;
+  awaited = new Set(PARTS);
+  late.refresh();
+  process.send?.("acknowledged");
+}
 
 // Version 0.1.0 has no `text()`.
 const textOf = ({ value }: LogRecord): string => Buffer.from(value ?? []).toString();
@@ -44,7 +58,7 @@ async function write(writer: string, groupSize: number, append: Append): Promise
       last = offset;
       acknowledged.set(offset, values[at] ?? "");
     }
-    process.send?.("acknowledged");
+    advanced(writer);
     await sleep(BREATH_MS);
   }
 }
@@ -69,9 +83,11 @@ async function writeAll(): Promise<void> {
   };
   // Two loops with single calls, because the client can send simultaneous calls together.
   await Promise.all([write("a", 1, plain), write("b", 1, plain), write("p", 4, idempotent)]);
+  phase = "sending the last record";
   const end = client.producer();
   const { ack } = await end.send({ value: Buffer.from(lastValue) });
   acknowledged.set((await ack).offset, lastValue);
+  phase = "closing the producers, and following";
   await end.close();
 }
 
@@ -79,6 +95,7 @@ async function follow(): Promise<void> {
   for await (const record of client.records({ from: "start", follow: true })) {
     assert.equal(record.offset, followed.length, "the stream has each offset once");
     followed.push(textOf(record));
+    advanced("follower");
     if (followed.at(-1) === lastValue) return;
   }
 }
@@ -95,20 +112,19 @@ async function compare(): Promise<void> {
 }
 
 function sayProgress(): void {
-  const hasWritten = [...acknowledged.values()].includes(lastValue);
   const hasFollowed = followed.includes(lastValue);
-  const progress = { name, hasWritten, hasFollowed, followed: followed.length };
+  const progress = { name, phase, awaited: [...awaited], hasFollowed, followed: followed.length };
   process.stderr.write(`the client is late: ${JSON.stringify(progress)}\n`);
 }
 
-process.once("message", () => {
-  over.abort();
-  setTimeout(sayProgress, LATE_MS).unref();
-});
+process.once("message", () => over.abort());
 // Open connections would keep this process alive after its parent was killed.
 process.once("disconnect", () => process.exit());
 
 await Promise.all([writeAll(), follow()]);
+phase = "comparing";
 await compare();
+phase = "closing";
 await client.close();
+phase = "exiting";
 process.disconnect();
