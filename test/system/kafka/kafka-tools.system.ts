@@ -234,19 +234,19 @@ test("NestJS gets replies and events", needs(NEST), async () => {
 });
 
 test(
-  "Kafka Streams counts each word once after killed instances and servers",
+  "Kafka Streams counts each word once after kills, and restores its state from a compacted changelog",
   needs(TOOLS),
   async (t) => {
-    const { kills, words } = await countWords(makeFolder(t), 1);
-    t.diagnostic(`${words} words, ${kills} kills`);
+    const { kills, words, removed } = await countWords(makeFolder(t), 1);
+    t.diagnostic(`${words} words, ${kills} kills, ${removed} records removed`);
   },
 );
 
 test(
-  "Kafka Connect copies a file while workers and servers are killed",
+  "Kafka Connect copies a file while workers and servers are killed and its topics are compacted",
   needs(CONNECT),
   async (t) => {
-    const { kills, lines } = await copyLines(makeFolder(t), 1);
-    t.diagnostic(`${lines} lines, ${kills} kills`);
+    const { kills, lines, removed } = await copyLines(makeFolder(t), 1);
+    t.diagnostic(`${lines} lines, ${kills} kills, ${removed} offsets removed`);
   },
 );

@@ -8,11 +8,15 @@ import { KafkaProgram, needsClients } from "../kafka/kafka-clients.ts";
 import { GroupRun } from "../kafka/kafka-group-run.ts";
 import { ACKNOWLEDGEMENTS, startLoad, stopLoad } from "../kafka/kafka-leader-kills.ts";
 import { ClusterProcesses } from "../support/cluster.ts";
+import { COMPACTION_FLAGS } from "../support/compaction.ts";
+import { createCompactTopic, enableCompaction, readDuringRounds } from "./upgrade-compaction.ts";
 import { assertNoTransactions, readDuringTransactions } from "./upgrade-transactions.ts";
 import { installRelease, PRESENT, replaceAll, VersionClient } from "./upgrade.ts";
 
 /** Small segments, so that each version opens finished ones of the other. */
 const FLAGS = ["--segment-bytes", "64KiB", "--kafka-group-delay", "0"];
+/** It would soon compact an old topic, if it did so without a request. */
+const UPGRADED = { ...PRESENT, flags: COMPACTION_FLAGS };
 
 test(
   "a cluster of 0.2.0 is upgraded and goes back, without a lost or repeated record or a rebalance",
@@ -31,6 +35,7 @@ test(
     const { addresses, kafkaAddresses: servers } = cluster;
     await using client = connect(addresses.join(","));
 
+    await createCompactTopic(client);
     await startLoad(program, cluster, "orders");
     await using group = await GroupRun.start({ client, servers, name: "billing", partitions: 4 });
     const members = await Promise.all([group.join("confluent"), group.join("confluent")]);
@@ -81,7 +86,7 @@ test(
     };
 
     // A transaction would raise it too. On the way back, the leader has the present version.
-    await replaceAll(cluster, PRESENT, progress, async (at, rest) => {
+    await replaceAll(cluster, UPGRADED, progress, async (at, rest) => {
       await refuseConsumers(at, rest);
       if (rest.length > 0) await assertNoTransactions(cluster);
     });
@@ -109,8 +114,16 @@ test(
     }
 
     await t.test("after the upgrade, clients of 0.2.0 read only committed records", async () => {
-      await replaceAll(cluster, PRESENT, () => Promise.resolve());
+      await replaceAll(cluster, UPGRADED, () => Promise.resolve());
       await readDuringTransactions(cluster, released);
     });
+    await t.test(
+      "a topic with cleanup.policy=compact keeps all records until compaction is enabled",
+      () => enableCompaction(client),
+    );
+    await t.test(
+      "the client of 0.2.0 repeats no record during rounds and kills of the leader",
+      () => readDuringRounds(cluster, released),
+    );
   },
 );

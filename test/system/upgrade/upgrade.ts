@@ -15,6 +15,8 @@ export interface Version {
   readonly main: string;
   /** The module with the client. */
   readonly client: string;
+  /** The flags of its servers that other versions do not know. */
+  readonly flags?: readonly string[];
 }
 
 export const PRESENT: Version = { main: MAIN, client: join(root, "dist", "client", "index.js") };
@@ -41,7 +43,7 @@ export async function replaceAll(
   for (let at = rest.shift(); at !== undefined; at = rest.shift()) {
     await progress();
     assert.equal(await cluster.end(at, "SIGTERM"), 0);
-    cluster.install(at, version.main);
+    cluster.install(at, version.main, version.flags);
     await cluster.run(at);
     await check(at, rest);
   }
@@ -74,8 +76,8 @@ export class VersionClient implements AsyncDisposable {
     this.#ended.catch(() => undefined);
   }
 
-  /** Resolves after this number of further acknowledgements. */
-  async progress(count = 30): Promise<void> {
+  /** Resolves after this number of further steps of each writer and of the follower. */
+  async progress(count = 10): Promise<void> {
     await Promise.race([this.#acks.more(count), this.#ended]);
   }
 

@@ -2,7 +2,14 @@
 import assert from "node:assert/strict";
 import { appendFileSync, mkdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { connect } from "../../../../src/client/index.ts";
 import { ClusterProcesses } from "../../support/cluster.ts";
+import {
+  COMPACTION_FLAGS,
+  compactNow,
+  FREQUENT_ROUNDS,
+  untilCompacted,
+} from "../../support/compaction.ts";
 import { freePort } from "../../support/ports.ts";
 import { classPath, CONNECT } from "./install.ts";
 import { JavaProcess, withOutput } from "./java.ts";
@@ -10,12 +17,15 @@ import { until } from "./until.ts";
 
 const HOST = "127.0.0.1";
 const LINES_PER_STEP = 500;
+const [CONFIGS, OFFSETS, STATUS] = ["connect-configs", "connect-offsets", "connect-status"];
 const CONNECTORS = ["reader", "writer"] as const;
 type ConnectorName = (typeof CONNECTORS)[number];
 
 export interface CopiedLines {
   readonly kills: number;
   readonly lines: number;
+  /** The offsets that the first round removed. */
+  readonly removed: number;
 }
 
 interface Worker extends AsyncDisposable {
@@ -38,14 +48,17 @@ interface Offsets {
 /**
  * In each round, the worker that writes the file is killed, then the leader of the servers, and then all
  * workers are restarted. After each step, new lines are copied, and both files must be equal: before a
- * kill, all that was copied is committed, so no line is copied twice.
+ * kill, all that was copied is committed, so no line is copied twice. Connect's own topics are compacted
+ * before each restart.
  */
 export async function copyLines(folder: string, rounds: number): Promise<CopiedLines> {
   const path = await classPath(CONNECT);
   await using cluster = await ClusterProcesses.start({
     folder: join(folder, "servers"),
+    flags: COMPACTION_FLAGS,
     hasKafka: true,
   });
+  await using client = connect(cluster.addresses.join(","));
   const [source, sink] = [join(folder, "source.txt"), join(folder, "sink.txt")];
   writeFileSync(source, "");
   const worker = async (name: string): Promise<Worker> => {
@@ -86,7 +99,7 @@ export async function copyLines(folder: string, rounds: number): Promise<CopiedL
     assert.equal(readFileSync(sink, "utf8"), readFileSync(source, "utf8"));
   };
 
-  const run = async (): Promise<void> => {
+  const run = async (): Promise<number> => {
     await Promise.all(workers.map(untilReady));
     // Connect creates the topic only if it has these settings.
     const created = {
@@ -98,6 +111,10 @@ export async function copyLines(folder: string, rounds: number): Promise<CopiedL
     const writer = { file: sink, topics: "lines" };
     await create(first, "writer", { "connector.class": "FileStreamSink", ...writer });
     await copy();
+    await copy();
+    const removed = await compactNow(client, OFFSETS);
+    for (const name of [CONFIGS, STATUS])
+      await client.changeTopic(name, { settings: FREQUENT_ROUNDS });
     for (let round = 0; round < rounds; round++) {
       const writing = await workerOf(workers, "writer");
       await writing.process.end("SIGKILL");
@@ -107,17 +124,19 @@ export async function copyLines(folder: string, rounds: number): Promise<CopiedL
       // Java's Admin, which looks the offsets up, waits up to a minute for a server that has disappeared.
       await copy(() => cluster.run(leader));
       await Promise.all(workers.map(({ process }) => process.end("SIGTERM")));
+      for (const name of [CONFIGS, OFFSETS, STATUS]) await untilCompacted(client, name);
       for (const { process } of workers) process.start();
       await Promise.all(workers.map(untilReady));
       assert.deepEqual((await askAny<string[]>(workers, "/connectors")).sort(), [...CONNECTORS]);
       await copy();
     }
+    return removed;
   };
-  await withOutput(
+  const removed = await withOutput(
     workers.map(({ process }) => process),
     run,
   );
-  return { kills: 2 * rounds, lines };
+  return { kills: 2 * rounds, lines, removed };
 }
 
 function workerSettings(servers: string, port: number): string {
@@ -127,9 +146,9 @@ function workerSettings(servers: string, port: number): string {
     "group.id": "connect",
     "key.converter": text,
     "value.converter": text,
-    "config.storage.topic": "connect-configs",
-    "offset.storage.topic": "connect-offsets",
-    "status.storage.topic": "connect-status",
+    "config.storage.topic": CONFIGS,
+    "offset.storage.topic": OFFSETS,
+    "status.storage.topic": STATUS,
     "offset.flush.interval.ms": 500,
     // All connectors on the class path have a manifest, so the worker need not search for them.
     "plugin.discovery": "service_load",

@@ -60,9 +60,11 @@ export class JavaProcess implements AsyncDisposable {
   }
 
   /** Resolves when the output after position `from` matches. */
-  async prints(what: RegExp, from = 0): Promise<void> {
+  async prints(what: RegExp, from = 0): Promise<RegExpExecArray> {
     const late = AbortSignal.timeout(PATIENCE_MS);
-    while (!what.test(this.#printed.slice(from))) {
+    for (;;) {
+      const match = what.exec(this.#printed.slice(from));
+      if (match !== null) return match;
       const child = this.#child;
       if (late.aborted || child === undefined)
         throw new Error(`no ${String(what)} in ${this.said}`);
@@ -80,9 +82,13 @@ export class JavaProcess implements AsyncDisposable {
     return answer;
   }
 
+  signal(signal: NodeJS.Signals): void {
+    this.#child?.kill(signal);
+  }
+
   /** Ends the process if it is running, and waits for its end. */
   async end(signal: NodeJS.Signals): Promise<void> {
-    this.#child?.kill(signal);
+    this.signal(signal);
     await this.#ended;
   }
 

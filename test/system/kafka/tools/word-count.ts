@@ -1,11 +1,13 @@
 /** An application of Kafka Streams on three servers, whose instances and servers are killed. */
 import assert from "node:assert/strict";
-import { mkdirSync } from "node:fs";
+import { mkdirSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import kafkajs from "kafkajs";
 import type { Admin } from "kafkajs";
+import { connect } from "../../../../src/client/index.ts";
 import { proglog } from "../../support/agent.ts";
 import { ClusterProcesses } from "../../support/cluster.ts";
+import { COMPACTION_FLAGS, compactNow, untilCompacted } from "../../support/compaction.ts";
 import { classPath, TOOLS } from "./install.ts";
 import { JavaProcess, withOutput } from "./java.ts";
 import { until } from "./until.ts";
@@ -23,6 +25,8 @@ const WORDS_PER_LINE = 5;
 export interface WordCounts {
   readonly kills: number;
   readonly words: number;
+  /** The records of the changelog that its first rounds removed. */
+  readonly removed: number;
 }
 
 /**
@@ -30,6 +34,8 @@ export interface WordCounts {
  * total must be exact. With `at_least_once`, Kafka Streams promises that only if a killed instance has
  * committed all that it has read, so the lines before it are counted first. With `exactly_once_v2`, each
  * kill waits for an open transaction.
+ *
+ * The changelog is compacted meanwhile. At the end, an instance without local state restores all totals from it.
  */
 export async function countWords(
   folder: string,
@@ -39,8 +45,10 @@ export async function countWords(
   const path = await classPath(TOOLS);
   await using cluster = await ClusterProcesses.start({
     folder: join(folder, "servers"),
+    flags: COMPACTION_FLAGS,
     hasKafka: true,
   });
+  await using client = connect(cluster.addresses.join(","));
   const [address = ""] = cluster.addresses;
   await proglog(address, "topic", "create", "lines", "--partitions", `${PARTITIONS}`);
   await proglog(address, "topic", "create", "counts");
@@ -99,9 +107,18 @@ export async function countWords(
 
   await using first = instance("first");
   await using second = instance("second");
-  const run = async (): Promise<void> => {
+  const restore = async (): Promise<void> => {
+    await Promise.all([first.end("SIGKILL"), second.end("SIGKILL")]);
+    await untilCompacted(client, CHANGELOG);
+    rmSync(join(folder, "first", "state"), { recursive: true });
+    first.start();
+    await count();
+  };
+  const run = async (): Promise<number> => {
     await untilBoth();
     await count();
+    await count();
+    const removed = await compactNow(client, CHANGELOG);
     for (let round = 0; round < rounds; round++) {
       const killed = round % 2 === 0 ? first : second;
       await beforeKill();
@@ -116,10 +133,12 @@ export async function countWords(
       await cluster.run(leader);
     }
     await checkInternalTopics(admin);
+    await restore();
+    return removed;
   };
   try {
-    await withOutput([first, second], run);
-    return { kills: 2 * rounds, words: line * WORDS_PER_LINE };
+    const removed = await withOutput([first, second], run);
+    return { kills: 2 * rounds, words: line * WORDS_PER_LINE, removed };
   } finally {
     await Promise.all([admin.disconnect(), producer.disconnect()]);
   }

@@ -1,0 +1,80 @@
+/** A topic with `cleanup.policy=compact` of a version that kept all its records. */
+import assert from "node:assert/strict";
+import { fork } from "node:child_process";
+import { once } from "node:events";
+import { join } from "node:path";
+import { connect } from "../../../src/client/index.ts";
+import type { Client } from "../../../src/client/index.ts";
+import { cleanEnvironment } from "../../support/program.ts";
+import type { ClusterProcesses } from "../support/cluster.ts";
+import { censusOf, compactNow, FREQUENT_ROUNDS, untilCompacted } from "../support/compaction.ts";
+import { keyAt, RECORDS_PER_STEP, TOPIC } from "./upgrade-prices.ts";
+import type { Version } from "./upgrade.ts";
+
+const SETTINGS = { "cleanup.policy": "compact", ...FREQUENT_ROUNDS };
+const KILLS = 3;
+const PATIENCE_MS = 60_000;
+
+/** Call this while the servers have the earlier version. */
+export async function createCompactTopic(client: Client): Promise<void> {
+  await client.createTopic(TOPIC, { settings: SETTINGS });
+  await write(client, TOPIC, 0);
+}
+
+/** After the upgrade, a new topic with the same settings is compacted, and the old one only on request. */
+export async function enableCompaction(client: Client): Promise<void> {
+  await client.createTopic("new-prices", { settings: SETTINGS });
+  for (const step of [0, 1]) {
+    // Two rounds, because the old topic could have its turn after the first.
+    await write(client, "new-prices", step);
+    await untilCompacted(client, "new-prices");
+  }
+  assert.equal((await censusOf(client, TOPIC)).records, RECORDS_PER_STEP);
+  assert.equal((await client.describeTopic(TOPIC)).compaction, "disabled");
+  await compactNow(client, TOPIC, { "compaction.enabled": "true" });
+}
+
+/** The client of a version reads from every server, while rounds run and leaders are killed. */
+export async function readDuringRounds(cluster: ClusterProcesses, version: Version): Promise<void> {
+  await using client = connect(cluster.addresses.join(","));
+  const program = join(import.meta.dirname, "upgrade-prices-reader.ts");
+  const child = fork(program, [version.client, ...cluster.addresses], { env: cleanEnvironment() });
+  const failed = once(child, "exit").then(([code]) => assert.fail(`the reader ended with ${code}`));
+  // Prevents an unhandled rejection when the reader is killed at the end.
+  failed.catch(() => undefined);
+  let steps = 1;
+  const step = (): Promise<void> => write(client, TOPIC, steps++);
+  /** Resolves when all its streams have the last record, and its table is right. */
+  const untilRead = async (): Promise<void> => {
+    child.send(steps * RECORDS_PER_STEP);
+    const signal = AbortSignal.timeout(PATIENCE_MS);
+    await Promise.race([once(child, "message", { signal }), failed]);
+  };
+  try {
+    for (let kill = 0; kill < KILLS; kill++) {
+      await step();
+      await untilRead();
+      // A stream that reconnects asks for its last batch again, which this round replaces.
+      await untilCompacted(client, TOPIC);
+      // The other kills meet a round that is due or running.
+      if (kill > 0) await step();
+      const leader = await cluster.leader();
+      await cluster.end(leader, "SIGKILL");
+      await step();
+      // The stream of that server continues in the middle of a batch of the copy.
+      await untilCompacted(client, TOPIC);
+      await cluster.run(leader);
+    }
+    await untilRead();
+  } finally {
+    child.kill("SIGKILL");
+  }
+}
+
+/** The value of each record is its offset. */
+async function write(client: Client, name: string, step: number): Promise<void> {
+  await using producer = client.topic(name).producer({ batchBytesMax: 1_000 });
+  for (let n = step * RECORDS_PER_STEP; n < (step + 1) * RECORDS_PER_STEP; n++) {
+    await producer.send({ key: keyAt(n), value: `${n}` });
+  }
+}
