@@ -88,16 +88,20 @@ describe("the space of compacted records", () => {
   });
 
   test("is not looked for in a copy that begins at a high offset", async () => {
-    const { log, prices } = await start();
+    const { disk, log, prices } = await start();
     await prices.write("a".repeat(100));
     await prices.remove([await log.removalBefore(prices.partition, 100)]);
     await prices.write("abcdefghijklmnopqrst");
+    await prices.endSegment();
     await prices.round();
-    await prices.write("uvwxyzABCDEFGHIJKLMN");
-    await prices.trim();
+    await prices.endSegment();
+    const [original = "", copy = ""] = segmentsWith(disk, priceAt(100));
+    const begun = new Set<string>();
+    disk.onCall = ({ kind, path }) => {
+      if (kind === "open" && path.includes(".log.")) begun.add(path.replace(/\.log.*/, ".log"));
+    };
     await log.reclaim();
-    assert.ok(log.reclaimStatus.reclaimableBytes < 2_000);
-    assert.equal((await prices.read()).length, 40);
+    assert.deepEqual([begun.has(original), begun.has(copy)], [true, false]);
   });
 });
 
@@ -159,8 +163,9 @@ describe("retention", () => {
     await beginCopy(log, prices.put, PRICES);
     const step = await fillCopy(log, prices.put);
     await prices.write("fgh");
-    await switchToCopy(log, prices.put, { ...step, removedBytes: 0 });
-    const batchBytes = prices.partition.appendedBytes / 67;
+    const batchBytes = Math.round(prices.partition.appendedBytes / 67);
+    const removedBytes = step.removedBytes - 2 * batchBytes;
+    await switchToCopy(log, prices.put, { ...step, removedBytes });
     await prices.setSettings({ ...BOTH, "retention.bytes": String(Math.round(5.5 * batchBytes)) });
     assert.deepEqual(await pass(prices), ["c2", "d3", "e63", "f64", "g65", "h66"]);
   });
@@ -320,10 +325,12 @@ describe("a repair", () => {
   });
 
   test("from a replica that is a round ahead makes reads fail until the switch", async () => {
-    const { disk, log, prices } = await start();
+    // This replica does not even know yet that the topic is compacted.
+    const { disk, log, prices } = await start({});
     await prices.write("z" + "ab".repeat(30));
     const ahead = new PriceList(await copyOf(log));
     ahead.nowMs = prices.nowMs;
+    await ahead.setSettings(COMPACT);
     await ahead.round();
     await ahead.log.reclaim();
     await damage(disk, log, priceAt(0));
