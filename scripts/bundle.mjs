@@ -37,6 +37,8 @@ const LIBRARIES = [
   "commander",
   "grpc-health-check",
   "pino",
+  "protobufjs",
+  "protobufjs/ext/descriptor",
   "reflect-metadata",
   "yaml",
   "zstddec",
@@ -119,8 +121,19 @@ const SHARED_OPENTELEMETRY_API = `try {
 }
 `;
 
+const CONVENTIONS = "@opentelemetry/semantic-conventions";
+
+/** A `require` would keep all 180 KB of these constants, so a file gets only those that it names. */
+function usedConventions(importer) {
+  const uses = fs.readFileSync(importer, "utf8").matchAll(/\bsemantic_conventions_1\.(\w+)/g);
+  const names = [...new Set([...uses].map(([, name]) => name))].join(", ");
+  if (names === "") return undefined;
+  const pluginData = `export { ${names} } from "${CONVENTIONS}";`;
+  return { path: names, namespace: "generated", pluginData };
+}
+
 function libraryFile(name) {
-  return `libraries/${name.replace("@", "").replace("/", "-")}/index`;
+  return `libraries/${name.replace("@", "").replaceAll("/", "-")}/index`;
 }
 
 function deferredFile(name) {
@@ -164,9 +177,10 @@ function linking(up) {
     if (name === "@opentelemetry/api" && importer.startsWith(CLIENT)) {
       return linked("shared-opentelemetry-api");
     }
-    if (LIBRARIES.includes(name)) return linked(libraryFile(name));
     // grpc-js loads this only for services that proglog does not have.
     if (name === "@grpc/proto-loader" && importer.includes("grpc-js")) return generated("nothing");
+    if (LIBRARIES.includes(name)) return linked(libraryFile(name));
+    if (name === CONVENTIONS && kind === "require-call") return usedConventions(importer);
     return Object.hasOwn(GENERATED, name) ? generated(name) : undefined;
   };
   const resolveSource = ({ path: name, resolveDir }) => {
@@ -177,13 +191,16 @@ function linking(up) {
   const setup = (plugin) => {
     plugin.onResolve({ filter: /^[^./]/ }, resolvePackage);
     plugin.onResolve({ filter: /^\.\..*\/index\.ts$/ }, resolveSource);
+    plugin.onResolve({ filter: /^\.\.\/\.\.$/ }, ({ importer }) =>
+      importer.includes("protobufjs") ? linked(libraryFile("protobufjs")) : undefined,
+    );
     plugin.onResolve({ filter: /^\.\/schemas\.ts$/ }, ({ resolveDir, kind }) =>
       kind !== "entry-point" && resolveDir === path.dirname(SCHEMAS)
         ? linked("schemas")
         : undefined,
     );
-    plugin.onLoad({ filter: /./, namespace: "generated" }, ({ path: name }) => ({
-      contents: GENERATED[name],
+    plugin.onLoad({ filter: /./, namespace: "generated" }, ({ path: name, pluginData }) => ({
+      contents: pluginData ?? GENERATED[name],
       resolveDir: root,
     }));
     plugin.onLoad({ filter: /\.ts$/ }, ({ path: file }) => ({
