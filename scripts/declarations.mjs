@@ -2,9 +2,8 @@
  * Writes the type declarations of the package into a folder: `node scripts/declarations.mjs dist`.
  *
  * They are in `bundle/`, where TypeScript takes them for CommonJS, so that both kinds of import can
- * use them. Only files that an entry point reaches are written, and the `index.ts` of an inner folder
- * keeps only the exports that are used. The source has `isolatedDeclarations`, so each file is
- * compiled alone, and only again when it has changed.
+ * use them. Only declarations that the exports of an entry point refer to are written. The source has
+ * `isolatedDeclarations`, so each file is compiled alone, and only again when it has changed.
  */
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
@@ -19,12 +18,21 @@ const cacheFile = path.join(root, "node_modules", ".cache", "proglog-declaration
 const tools = require("typescript/package.json").version + fs.readFileSync(import.meta.filename);
 
 const RELATIVE_IMPORT = /(from |import\(|^import )"(\.[^"]+)\.ts"/gm;
-const NAMED_STATEMENT = /^(?:import|export) (?:type )?\{([^}]*)\} from "(\.[^"]+)";\n/gm;
+const COMMENT = /\/\*[^]*?\*\//g;
+const DECLARATION =
+  /^(?:export |declare |abstract )*(?:class|interface|type|const|function) ([\w$]+)/;
+const NAMED_STATEMENT = /^(?:import|export) (?:type )?\{([^}]*)\} from "([^"]+)";$/;
+const STAR = /^export (?:type )?\* from "(\.[^"]+)";$/;
 const PACKAGE_IMPORT = /^(import|export) .*from "(?!\.|node:)[^"]+";$/gm;
 /** A package that the user has not installed gives `any`. test/package checks where that shows. */
 const OPTIONAL = "// @ts-ignore: this package is bundled, and need not be installed";
 
+const ALL = "*";
+
 const keys = new Map();
+/** The names that each file must export, and the files that have got new ones. */
+const wanted = new Map();
+const changed = new Set();
 
 function readCache() {
   try {
@@ -41,7 +49,7 @@ function keyOf(file) {
   return keys.get(file);
 }
 
-/** Compiles the files that the cache lacks, and adds them. */
+/** Compiles the files that the cache lacks, and adds the text of each of their statements. */
 function compileMissing(files, cache) {
   const missing = files.filter((file) => cache[keyOf(file)] === undefined);
   if (missing.length === 0) return;
@@ -61,7 +69,10 @@ function compileMissing(files, cache) {
     newLine: ts.NewLineKind.LineFeed,
   });
   for (const file of missing) {
-    const keep = (_name, text) => (cache[keyOf(file)] = text);
+    const keep = (name, text) => {
+      const parsed = ts.createSourceFile(name, text, ts.ScriptTarget.ES2023);
+      cache[keyOf(file)] = parsed.statements.map((each) => each.getFullText(parsed));
+    };
     const { emitSkipped, diagnostics } = program.emit(program.getSourceFile(file), keep);
     if (!emitSkipped) continue;
     process.stderr.write(ts.formatDiagnostics(diagnostics, ts.createCompilerHost({})));
@@ -69,48 +80,75 @@ function compileMissing(files, cache) {
   }
 }
 
-/** The names in the braces of an import or export: before an `as`, or after it. */
-function namesIn(list, side) {
-  const specifiers = list.split(",").map((each) => each.trim().replace(/^type /, ""));
-  return specifiers.map((each) => each.split(" as ").at(side === "before" ? 0 : -1));
+/** Notes that a file must export a name, or `ALL`. */
+function want(file, name) {
+  if (!wanted.has(file)) wanted.set(file, new Set());
+  if (wanted.get(file).has(name)) return;
+  wanted.get(file).add(name);
+  changed.add(file);
 }
 
-/** The declarations of a file, without the exports of an inner folder that no other file names. */
-function declarationsOf(file) {
-  const text = cache[keyOf(file)];
-  if (path.basename(file) !== "index.ts" || entries.includes(file)) return text;
-  return text.replace(NAMED_STATEMENT, (statement, list) =>
-    namesIn(list, "after").some((name) => importedNames.has(`${file} ${name}`)) ? statement : "",
-  );
-}
+/**
+ * The statements of a file that its wanted names need. Notes what these need of other files. Any
+ * word of a statement counts as a use of that name.
+ */
+function neededPart(file) {
+  const names = new Set(wanted.get(file));
+  const wantOf = (from, name) => want(path.resolve(path.dirname(file), from), name);
+  const isExported = (code) => names.has(ALL) && code.startsWith("export ");
+  const statements = cache[keyOf(file)];
+  const parts = statements.map((text) => ({ text, code: text.replace(COMMENT, "").trim() }));
 
-/** Adds the files and the names that a file imports. */
-function follow(file) {
-  const text = declarationsOf(file);
-  const resolve = (name) => path.resolve(path.dirname(file), name);
-  for (const [, list, from] of text.matchAll(NAMED_STATEMENT)) {
-    for (const name of namesIn(list, "before")) importedNames.add(`${resolve(from)} ${name}`);
+  const kept = new Set();
+  for (let count = -1; count < kept.size;) {
+    count = kept.size;
+    for (const part of parts) {
+      if (kept.has(part) || NAMED_STATEMENT.test(part.code) || STAR.test(part.code)) continue;
+      const name = DECLARATION.exec(part.code)?.[1];
+      if (name !== undefined && !names.has(name) && !isExported(part.code)) continue;
+      kept.add(part);
+      for (const [word] of part.code.matchAll(/[\w$]+/g)) names.add(word);
+      for (const [, , from] of part.code.matchAll(RELATIVE_IMPORT)) wantOf(`${from}.ts`, ALL);
+    }
   }
-  for (const [, , name] of text.matchAll(RELATIVE_IMPORT)) {
-    // A comment can have an example with an import.
-    if (fs.existsSync(resolve(`${name}.ts`))) reached.add(resolve(`${name}.ts`));
-  }
+
+  const texts = parts.map((part) => {
+    const { text, code } = part;
+    const star = STAR.exec(code);
+    if (star !== null) for (const name of wanted.get(file)) wantOf(star[1], name);
+    if (star !== null || kept.has(part)) return text;
+    const [, list, from] = NAMED_STATEMENT.exec(code) ?? [];
+    if (list === undefined) return "";
+    const specifiers = list.split(",").flatMap((each) => {
+      const [theirs, ours = theirs] = each
+        .trim()
+        .replace(/^type /, "")
+        .split(" as ");
+      if (theirs === "" || !(names.has(ours) || isExported(code))) return [];
+      if (from.startsWith(".")) wantOf(from, theirs);
+      return [each.trim()];
+    });
+    return specifiers.length === 0
+      ? ""
+      : text.replace(`{${list}}`, () => `{ ${specifiers.join(", ")} }`);
+  });
+  // Without an import or export, the file would not be a module.
+  return `${texts.join("").trim() || "export {};"}\n`;
 }
 
 const cache = readCache();
-const entries = Object.keys(ENTRIES).map((folder) => path.join(source, folder, "index.ts"));
-const reached = new Set(entries);
-const importedNames = new Set();
-for (let known = 0; known < reached.size + importedNames.size;) {
-  known = reached.size + importedNames.size;
-  const files = [...reached];
+for (const folder of Object.keys(ENTRIES)) want(path.join(source, folder, "index.ts"), ALL);
+const declarations = new Map();
+while (changed.size > 0) {
+  const files = [...changed];
+  changed.clear();
   compileMissing(files, cache);
-  files.forEach(follow);
+  for (const file of files) declarations.set(file, neededPart(file));
 }
 const used = {};
-for (const file of reached) {
+for (const [file, text] of declarations) {
   used[keyOf(file)] = cache[keyOf(file)];
-  const shipped = declarationsOf(file)
+  const shipped = text
     .replace(PACKAGE_IMPORT, `${OPTIONAL}\n$&`)
     .replace(RELATIVE_IMPORT, '$1"$2.js"');
   write(path.join(dist, "bundle", path.relative(source, file).replace(/\.ts$/, ".d.ts")), shipped);
