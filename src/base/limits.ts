@@ -219,7 +219,7 @@ export const searchFollowIntervalMs = 200;
 /** The memory of a client's table, unless the program states another limit. */
 export const tableBytesMax: number = 256 * MiB;
 /** The objects of one key in a table, without the bytes of its record. Measured in Node 20. */
-export const tableRowBytes = 640;
+export const tableRowBytes = 700;
 /** The interval in which a table checks that it is complete. After a failure, it is the shorter one. */
 export const tableCheckMsMin = 1_000;
 export const tableCheckMsMax = 60_000;

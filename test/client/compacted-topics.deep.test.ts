@@ -116,4 +116,6 @@ test("a compacted topic is described, read from its end, mirrored and exported",
   assert.match(json.stderr, /exported t: partition 0, 5 records/);
   await cli(to, "log import", json.stdout);
   assert.equal(await contentOf(to.client()), "0a1 1b2 2c2 3e2 4d");
+  const batches = await run(`log export ${dataDir} -t t -p all --format batches`);
+  assert.match(batches.stderr, /exported t: partition 0, 5 records/);
 });
