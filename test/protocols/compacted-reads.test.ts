@@ -21,14 +21,16 @@ import type { TestServer } from "../../src/testing/index.ts";
 import { RawProducer, TOPIC } from "../kafka/raw-producer.ts";
 import { COMPACT_AT_ONCE, compactWhole } from "../support/compacted.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
+import { makeFolder } from "../support/program.ts";
 
 const TO = { topic: TOPIC, partition: 0 };
 /** Of the offsets 0 to 19. The offsets 20 to 22 are an aborted transaction. */
 const SURVIVORS = [5, 16, 17, 18, 19];
 const timeOf = (offset: number): number => 1_000 + offset;
 
-const start = (): Promise<TestServer> =>
+const start = (dataDir?: string): Promise<TestServer> =>
   startTestServer({
+    dataDir,
     topics: [{ name: TOPIC, settings: COMPACT_AT_ONCE }],
     settings: { compactionInterval: 3_600_000 },
   });
@@ -92,6 +94,7 @@ test("gRPC and HTTP return the next record for a removed offset", async () => {
   const all = [...SURVIVORS, 23];
   const whole = server.client().topic(TOPIC, { partition: "all" });
   assert.deepEqual(await offsetsOf(whole.records()), all);
+  assert.deepEqual(await offsetsOf(grpc.consumer("loop", { follow: false })), all);
   for (const newestFirst of [false, true]) {
     const found: number[] = [];
     for await (const { records } of grpc.search({ text: "v", newestFirst }))
@@ -182,18 +185,23 @@ test("ListOffsets, leader epochs and the lag of a group count only the survivors
   assert.deepEqual(lags, [SURVIVORS.length, 1, 0]);
 });
 
-test("a repeated batch is a duplicate after a round, and expected offsets continue", async () => {
-  await using server = await start();
-  const { replica } = server.agent;
-  const { appends } = replica;
+test("a repeated batch is a duplicate after a round, and expected offsets continue", async (t) => {
+  const dataDir = makeFolder(t);
+  await using before = await start(dataDir);
+  let { appends } = before.agent.replica;
   const producer = await appends.createProducer("repeats");
   const send = (sequence: number) => {
     const records = [{ key: Buffer.from("k"), value: Buffer.from(`v${sequence}`) }];
     const batch = encodeBatch(records, { nowMs: 1, stamp: { ...producer, sequence } });
     return appends.appendBatch(batch, { to: TO });
   };
-  for (const sequence of [0, 1, 2]) await send(sequence);
-  await compactWhole(replica, TOPIC);
+  await send(0);
+  await before.close();
+  // The batch of the copy that covers the first offset gets another term.
+  await using server = await start(dataDir);
+  ({ appends } = server.agent.replica);
+  for (const sequence of [1, 2]) await send(sequence);
+  await compactWhole(server.agent.replica, TOPIC);
   const answers = [await send(0), await send(2), await send(3)];
   assert.deepEqual(
     answers.map(({ baseOffset, duplicate }) => `${baseOffset} ${duplicate}`),
