@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { asSnappy, compressed, packed, withCount } from "../../test/support/compressed.ts";
-import { COMPACT_AT_ONCE } from "../../test/support/compacted.ts";
+import { COMPACT_AT_ONCE } from "../replica/testing/compacted.ts";
 import { hearing } from "../../test/support/heard.ts";
 import { startServer } from "../../test/support/server.ts";
 import { BATCH_CODEC, BATCH_OVERHEAD_BYTES, batchCodec, encodeBatch } from "../base/index.ts";

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { COMPACT_AT_ONCE, compactWhole } from "../../test/support/compacted.ts";
+import { COMPACT_AT_ONCE, compactWhole } from "../replica/testing/compacted.ts";
 import { DEAD_TOPIC, KEY, offsetsOf, resultOf, withRig } from "./testing/rig.ts";
 import type { Rig } from "./testing/rig.ts";
 

@@ -19,7 +19,7 @@ import { TopicIds } from "../../src/service/index.ts";
 import { startTestServer } from "../../src/testing/index.ts";
 import type { TestServer } from "../../src/testing/index.ts";
 import { RawProducer, TOPIC } from "../kafka/raw-producer.ts";
-import { COMPACT_AT_ONCE, compactWhole } from "../support/compacted.ts";
+import { COMPACT_AT_ONCE, compactWhole } from "../../src/replica/testing/compacted.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
 

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { decodeBatch, encodeBatch } from "../../src/base/index.ts";
 import { loadCompaction, recoverAlone } from "../../src/replica/index.ts";
 import { readIndexTimeoutMs } from "../../src/replica/limits.ts";
-import { COMPACT_AT_ONCE } from "../support/compacted.ts";
+import { COMPACT_AT_ONCE } from "../../src/replica/testing/compacted.ts";
 import { bytesOf, Cluster } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
 

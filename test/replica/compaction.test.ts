@@ -12,7 +12,7 @@ import { encodeTopicChange, ENTRY_TYPE } from "../../src/log/index.ts";
 import { loadCompaction } from "../../src/replica/index.ts";
 import type { CompactionOptions, ReplicaOptions } from "../../src/replica/index.ts";
 import { Meter } from "../../src/service/index.ts";
-import { COMPACT_AT_ONCE } from "../support/compacted.ts";
+import { COMPACT_AT_ONCE } from "../../src/replica/testing/compacted.ts";
 import { hearing } from "../support/heard.ts";
 import { bytesOf, Cluster, DIRECTORY, textOf } from "./cluster.ts";
 import type { Server } from "./cluster.ts";

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { TopicSettings } from "../../src/base/index.ts";
-import type { Replica } from "../../src/replica/index.ts";
+import type { TopicSettings } from "../../base/index.ts";
+import type { Replica } from "../replica.ts";
 
 /** A round is due for every record that is older than a millisecond. */
 export const COMPACT_AT_ONCE: TopicSettings = {
