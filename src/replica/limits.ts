@@ -164,6 +164,8 @@ export const compaction: Readonly<Record<CompactionLimit, number>> = {
   /** Up to this size, a copy is written again after `segment.ms`, however little waits. */
   smallCopyBytes: 16 * MiB,
 };
+/** A new leader reads the age of so many small partitions in one search: that of 100,000 in eight minutes. */
+export const compactionFirstReadsMax = 2_000;
 export const compactionRetryMsMax: number = 60 * 60_000;
 /** A larger copy is written again after this time, however little waits. Kafka's default of `segment.ms`. */
 export const compactionWaitMsMax: number = 7 * 24 * 60 * 60_000;

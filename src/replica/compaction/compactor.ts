@@ -1,6 +1,7 @@
 import { labelsBy, ProglogError } from "../../base/index.ts";
 import type { CompactionRule, Fields } from "../../base/index.ts";
 import type { Partition, PartitionId } from "../../log/index.ts";
+import { basisOf } from "../appends/compaction-rules.ts";
 import * as limits from "../limits.ts";
 import type { CompactedTopic, CompactedTopics } from "./compacted-topics.ts";
 import type { CompactorDeps } from "./dependencies.ts";
@@ -32,6 +33,11 @@ interface Candidate {
   readonly compacted: CompactedTopic;
   readonly partition: Partition;
   readonly relocates: boolean;
+}
+
+interface Due {
+  readonly cause: Cause;
+  readonly waiting: Waiting;
 }
 
 interface Plan extends RoundPlan {
@@ -134,15 +140,15 @@ export class Compactor {
       this.#erasedAt.set(topicId, Math.max(index, this.#erasedAt.get(topicId) ?? 0));
     }
     const due = new Map<Partition, Candidate>();
+    const firstReads = { left: limits.compactionFirstReadsMax };
     for (const compacted of this.#topics.all) {
       this.#reportInvalid(compacted);
       for (const partition of compacted.topic.partitions) {
         pace.count(LOOK_WORK_BYTES);
         if (pace.isDue) await pace.pause();
         if (!this.#mayContinue) return undefined;
-        const hasNothing = partition.ownLowestOffset === partition.nextOffset;
         const candidate = { compacted, partition, relocates: relocates(partition) };
-        if (hasNothing && !candidate.relocates && !partition.copy?.state.tombstones) continue;
+        if (!this.#mayBeDue(candidate, firstReads)) continue;
         const isDue = this.#isWaiting(candidate) || (await this.#tryPlan(candidate, pace));
         // Planning can have failed.
         if (!isDue && !this.#isWaiting(candidate)) continue;
@@ -155,6 +161,25 @@ export class Compactor {
       }
     }
     return due;
+  }
+
+  /** Rules out most partitions at little cost. Planning decides on the others. */
+  #mayBeDue(candidate: Candidate, firstReads: { left: number }): boolean {
+    const { compacted, partition, relocates } = candidate;
+    const { compaction } = compacted;
+    const { ownLowestOffset, stableOffset } = partition;
+    const hasWaiting = stableOffset > ownLowestOffset;
+    if (compaction.state === "invalid") return hasWaiting;
+    const { rule } = compaction;
+    const nowMs = this.#deps.clock.now();
+    const sinceMs = partition.copy?.state.tombstones?.sinceMs ?? nowMs;
+    if (relocates || Math.abs(nowMs - sinceMs) > rule.deleteRetentionMs) return true;
+    if (!hasWaiting) return false;
+    const { first, retry } = this.#notesOf(candidate);
+    if (retry !== undefined) return true;
+    if (first === undefined) return partition.ownBytes >= rule.segmentBytes || firstReads.left-- > 0;
+    if (first.offset !== ownLowestOffset) return true;
+    return this.#dueUpTo(candidate, rule, first.appendedAt, stableOffset) !== undefined;
   }
 
   #reportInvalid(compacted: CompactedTopic): void {
@@ -194,7 +219,8 @@ export class Compactor {
       const plan = isSame()
         ? await this.#plan(candidate, compacted.compaction.rule, pace)
         : undefined;
-      return isSame() ? plan : undefined;
+      if (plan === undefined || !isSame()) return undefined;
+      return { basis: basisOf(this.#deps.log.committedTopics.table, partition), ...plan };
     } catch (caught) {
       const error = problemOf(caught);
       if (isSame() && this.#mayContinue) this.#noteProblem(candidate, error, 0);
@@ -202,7 +228,7 @@ export class Compactor {
     }
   }
 
-  async #plan(candidate: Candidate, rule: CompactionRule, pace: Pace): Promise<Plan | undefined> {
+  async #plan(candidate: Candidate, rule: CompactionRule, pace: Pace): Promise<Omit<Plan, "basis"> | undefined> {
     const { log, clock, limits: given } = this.#deps;
     const { partition, relocates } = candidate;
     const nowMs = clock.now();
@@ -233,30 +259,37 @@ export class Compactor {
     rule: CompactionRule,
     appendedBefore: number,
     pace: Pace,
-  ): Promise<{ readonly cause: Cause; readonly waiting: Waiting } | undefined> {
-    const { log, clock, limits: given } = this.#deps;
+  ): Promise<Due | undefined> {
+    const { log } = this.#deps;
     const { partition } = candidate;
-    const { ownLowestOffset: offset, stableOffset, nextOffset, ownBytes, copy } = partition;
+    const { ownLowestOffset: offset, stableOffset, nextOffset } = partition;
     if (stableOffset <= offset) return undefined;
     const notes = this.#notesOf(candidate);
     if (notes.first?.offset !== offset) {
       pace.count(READ_WORK_BYTES);
       notes.first = { offset, appendedAt: await this.#appendedAt(partition, offset) };
     }
-    if (notes.first.appendedAt >= appendedBefore) return undefined;
-    const ageMs = clock.now() - notes.first.appendedAt;
-    const skipped = notes.skipped?.copyId === copy?.topicId ? notes.skipped : undefined;
-    const dueUpTo = (endOffset: number): { cause: Cause; waiting: Waiting } | undefined => {
-      const bytes = (ownBytes * (endOffset - offset)) / (nextOffset - offset);
-      const waiting = { bytes, endOffset, ageMs, copyBytes: copy?.ownBytes ?? 0 };
-      const cause = causeOf(rule, waiting, given, skipped, clock.monotonic());
-      return cause && { cause, waiting };
-    };
-    const due = dueUpTo(stableOffset);
+    const { appendedAt } = notes.first;
+    if (appendedAt >= appendedBefore) return undefined;
+    const due = this.#dueUpTo(candidate, rule, appendedAt, stableOffset);
     if (due === undefined || partition.lastAppendedAt < appendedBefore) return due;
     pace.count(READ_WORK_BYTES * Math.log2(1 + nextOffset - partition.lowestOffset));
     const young = await log.partition(partition).offsetAtTime(appendedBefore);
-    return dueUpTo(Math.max(offset, Math.min(stableOffset, young ?? Infinity)));
+    const endOffset = Math.max(offset, Math.min(stableOffset, young ?? Infinity));
+    return this.#dueUpTo(candidate, rule, appendedAt, endOffset);
+  }
+
+  /** Whether the records below an offset make a round due. Their size is estimated by their number. */
+  #dueUpTo(candidate: Candidate, rule: CompactionRule, firstAppendedAt: number, endOffset: number): Due | undefined {
+    const { clock, limits: given } = this.#deps;
+    const { ownLowestOffset, nextOffset, ownBytes, copy } = candidate.partition;
+    const { skipped } = this.#notesOf(candidate);
+    const bytes = (ownBytes * (endOffset - ownLowestOffset)) / (nextOffset - ownLowestOffset);
+    const ageMs = clock.now() - firstAppendedAt;
+    const waiting = { bytes, endOffset, ageMs, copyBytes: copy?.ownBytes ?? 0 };
+    const inVain = skipped?.copyId === copy?.topicId ? skipped : undefined;
+    const cause = causeOf(rule, waiting, given, inVain, clock.monotonic());
+    return cause && { cause, waiting };
   }
 
   async #appendedAt(partition: Partition, offset: number): Promise<number> {

@@ -35,6 +35,8 @@ const PERIOD_SHARE = 1 / 16;
 export interface RoundPlan {
   /** In the committed table. */
   readonly partition: Partition;
+  /** The result of `basisOf` when the plan was made. */
+  readonly basis: string | undefined;
   readonly cause: Cause;
   /** A batch boundary from the partition's own lowest offset up to its stable offset. */
   readonly endOffset: number;
@@ -84,11 +86,10 @@ export class Round {
   readonly #records: CommittedPartition;
   readonly #opener: Opener;
   readonly #term: number;
-  readonly #basis: string | undefined;
   readonly #lowestOffset: number;
   readonly #ownLowestOffset: number;
-  /** The count of the committed topics at which `#basis` was last compared. */
-  #removals: number;
+  /** The count of the committed topics at which the basis was last compared. */
+  #removals = -1;
   #memory: ReturnType<CompactionMemory["open"]> | undefined;
   #heldBytes = 0;
   #isCutOff = false;
@@ -99,7 +100,6 @@ export class Round {
 
   constructor(deps: CompactorDeps, plan: RoundPlan, pace: Pace) {
     const { partition } = plan;
-    const { table, removals } = deps.log.committedTopics;
     this.of = { topicId: partition.topicId, partition: partition.partition };
     this.#deps = deps;
     this.#plan = plan;
@@ -107,10 +107,8 @@ export class Round {
     this.#records = deps.log.partition(partition);
     this.#opener = new Opener(deps.codecs, pace);
     this.#term = deps.consensus.term;
-    this.#basis = basisOf(table, partition);
     this.#lowestOffset = partition.lowestOffset;
     this.#ownLowestOffset = partition.ownLowestOffset;
-    this.#removals = removals;
   }
 
   /** Ends the round at its next step. The next leader deletes its copy. */
@@ -275,7 +273,7 @@ export class Round {
   async #begin(): Promise<number> {
     this.#check();
     const step = { kind: "begin", offset: this.#lowestOffset, ...this.of } as const;
-    await this.#propose({ step, basis: this.#basis });
+    await this.#propose({ step, basis: this.#plan.basis });
     this.#check();
     const copy = this.#deps.log.committedTopics.table.unfinishedCopy;
     if (copy === undefined) throw new ProglogError("CANCELLED", "the copy was deleted");
@@ -395,7 +393,7 @@ export class Round {
   #check(): void {
     if (this.#refusal !== undefined) throw this.#refusal;
     const { removals, table } = this.#deps.log.committedTopics;
-    const hasChanged = removals !== this.#removals && basisOf(table, this.of) !== this.#basis;
+    const hasChanged = removals !== this.#removals && basisOf(table, this.of) !== this.#plan.basis;
     if (hasChanged || this.#isClosed || !this.#leads) {
       throw new ProglogError("CANCELLED", "the round is obsolete");
     }
@@ -418,7 +416,7 @@ export class Round {
     // A full disk also ends the term of a leader.
     if (code === "RESOURCE_EXHAUSTED") return undefined;
     if (!this.#leads) return "the term of the leader has ended";
-    const isSame = basisOf(this.#deps.log.topics, this.of) === this.#basis;
+    const isSame = basisOf(this.#deps.log.topics, this.of) === this.#plan.basis;
     const isDeleted =
       this.#copyId !== undefined && this.#deps.log.topics.unfinishedCopy === undefined;
     if (isSame && !isDeleted && code !== "CANCELLED") return undefined;
