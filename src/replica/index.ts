@@ -46,7 +46,7 @@ export {
 export type { BootstrapState, Outcome, Proposal, Waiting } from "./bootstrap.ts";
 export { leaderTarget } from "./appends/checks.ts";
 export { type AppendGate, ClusterLog, type ClusterLogOptions } from "./cluster-log.ts";
-export { type Compaction, loadCompaction } from "./compaction/compaction.ts";
+export type { Compaction } from "./compaction/compaction.ts";
 export type {
   CompactionCodecs,
   CompactionLimits,

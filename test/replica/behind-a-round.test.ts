@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeBatch, encodeBatch } from "../../src/base/index.ts";
-import { loadCompaction, recoverAlone } from "../../src/replica/index.ts";
+import { recoverAlone } from "../../src/replica/index.ts";
 import { readIndexTimeoutMs } from "../../src/replica/limits.ts";
 import { COMPACT_AT_ONCE } from "../../src/replica/testing/compacted.ts";
 import { bytesOf, Cluster } from "./cluster.ts";
@@ -10,8 +10,6 @@ import type { Server } from "./cluster.ts";
 
 const TO = { topic: "prices", partition: 0 };
 const COUNT = 40;
-
-await loadCompaction();
 
 /** The first record has a key of its own. The policy becomes `compact` while the follower is away. */
 async function fallBehind(cluster: Cluster): Promise<Server> {

@@ -9,15 +9,12 @@ import {
 } from "../../src/base/index.ts";
 import type { Fields, RecordInput, TopicSettings } from "../../src/base/index.ts";
 import { encodeTopicChange, ENTRY_TYPE } from "../../src/log/index.ts";
-import { loadCompaction } from "../../src/replica/index.ts";
 import type { CompactionOptions, ReplicaOptions } from "../../src/replica/index.ts";
 import { Meter } from "../../src/service/index.ts";
 import { COMPACT_AT_ONCE } from "../../src/replica/testing/compacted.ts";
 import { hearing } from "../support/heard.ts";
 import { bytesOf, Cluster, DIRECTORY, textOf } from "./cluster.ts";
 import type { Server } from "./cluster.ts";
-
-await loadCompaction();
 
 const RESERVE_BYTES = 1e6;
 const TO = { topic: "prices", partition: 0 };

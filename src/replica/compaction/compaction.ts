@@ -5,30 +5,20 @@
  *     due.ts, compactor.ts    which partition is next
  *     marking.ts, copying.ts  functions of batches, without clock or disk
  *     round.ts, pace.ts       reading, appending and waiting
- *
- * This file has what every server needs. The rest is loaded for the first compacted topic.
  */
-import { ProglogError } from "../../base/index.ts";
 import type { PartitionId } from "../../log/index.ts";
 import { CompactedTopics } from "./compacted-topics.ts";
-import type * as compactorModule from "./compactor.ts";
+import { Compactor } from "./compactor.ts";
 import type { CompactorDeps, ReplicaParts } from "./dependencies.ts";
 import { limitsOf } from "./options.ts";
 import type { CompactionOptions } from "./options.ts";
-
-let loaded: typeof compactorModule | undefined;
-
-/** Loads the code of rounds. After that, compaction waits only for its replica's clock and disk. */
-export async function loadCompaction(): Promise<void> {
-  loaded ??= await import("./compactor.ts");
-}
 
 /** The rounds of compaction on a replica. Without options, there are none. */
 export class Compaction {
   readonly #deps: CompactorDeps;
   readonly #topics: CompactedTopics;
   #isOn: boolean;
-  #compactor: compactorModule.Compactor | undefined;
+  readonly #compactor: Compactor;
   /** The partitions that get a round at the next look, by `keyOf`. */
   readonly #relocations = new Set<string>();
   #looking: Promise<void> = Promise.resolve();
@@ -38,6 +28,7 @@ export class Compaction {
     const { codecs, memory } = options ?? {};
     this.#deps = { limits: limitsOf(options ?? {}), codecs, memory, ...parts };
     this.#topics = new CompactedTopics(parts.log.committedTopics);
+    this.#compactor = new Compactor(this.#deps, this.#topics);
     this.#isOn = options !== undefined;
   }
 
@@ -65,7 +56,7 @@ export class Compaction {
 
   /** Whether a round has begun to read the partition. A removal of its records would cancel it. */
   isRunningOn(id: PartitionId): boolean {
-    const running = this.#compactor?.running;
+    const running = this.#compactor.running;
     return running?.topicId === id.topicId && running.partition === id.partition;
   }
 
@@ -81,7 +72,7 @@ export class Compaction {
     for (const { topic } of this.#topics.all) {
       for (const { ownBytes } of topic.partitions) dirtyBytes += ownBytes;
     }
-    const dueMs = appends.isLeading ? (this.#compactor?.oldestDueMs ?? 0) : 0;
+    const dueMs = appends.isLeading ? this.#compactor.oldestDueMs : 0;
     observer.gauge("compaction_dirty_bytes", dirtyBytes);
     observer.gauge("compaction_oldest_due_seconds", dueMs / 1_000);
   }
@@ -90,7 +81,7 @@ export class Compaction {
   close(): Promise<void> {
     this.#isOn = false;
     this.#cancelTimer?.();
-    this.#compactor?.close();
+    this.#compactor.close();
     return this.#looking;
   }
 
@@ -105,24 +96,8 @@ export class Compaction {
   async #look(): Promise<void> {
     const relocations = new Set(this.#relocations);
     this.#relocations.clear();
-    if (!this.#deps.appends.isLeading) return;
-    // An unfinished copy also belongs to a compacted topic: a change of its settings deletes it.
-    if (this.#compactor === undefined && this.#topics.all.length === 0) return;
-    if (loaded === undefined) await this.#load();
-    if (loaded === undefined || !this.#isOn) return;
-    this.#compactor ??= new loaded.Compactor(this.#deps, this.#topics);
+    if (!this.#isOn || !this.#deps.appends.isLeading) return;
     await this.#compactor.look((id) => relocations.size > 0 && relocations.has(keyOf(id)));
-  }
-
-  /** The files of the package can have been replaced while the server runs. */
-  async #load(): Promise<void> {
-    try {
-      await loadCompaction();
-    } catch (caught) {
-      const { code, message } = ProglogError.from(caught);
-      const reason = `the code of compaction cannot be loaded: restart the server. ${message}`;
-      this.#deps.observer.log("warn", "compaction.stopped", { code, reason });
-    }
   }
 }
 
