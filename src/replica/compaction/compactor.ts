@@ -177,7 +177,8 @@ export class Compactor {
     if (!hasWaiting) return false;
     const { first, retry } = this.#notesOf(candidate);
     if (retry !== undefined) return true;
-    if (first === undefined) return partition.ownBytes >= rule.segmentBytes || firstReads.left-- > 0;
+    if (first === undefined)
+      return partition.ownBytes >= rule.segmentBytes || firstReads.left-- > 0;
     if (first.offset !== ownLowestOffset) return true;
     return this.#dueUpTo(candidate, rule, first.appendedAt, stableOffset) !== undefined;
   }
@@ -228,7 +229,11 @@ export class Compactor {
     }
   }
 
-  async #plan(candidate: Candidate, rule: CompactionRule, pace: Pace): Promise<Omit<Plan, "basis"> | undefined> {
+  async #plan(
+    candidate: Candidate,
+    rule: CompactionRule,
+    pace: Pace,
+  ): Promise<Omit<Plan, "basis"> | undefined> {
     const { log, clock, limits: given } = this.#deps;
     const { partition, relocates } = candidate;
     const nowMs = clock.now();
@@ -280,7 +285,12 @@ export class Compactor {
   }
 
   /** Whether the records below an offset make a round due. Their size is estimated by their number. */
-  #dueUpTo(candidate: Candidate, rule: CompactionRule, firstAppendedAt: number, endOffset: number): Due | undefined {
+  #dueUpTo(
+    candidate: Candidate,
+    rule: CompactionRule,
+    firstAppendedAt: number,
+    endOffset: number,
+  ): Due | undefined {
     const { clock, limits: given } = this.#deps;
     const { ownLowestOffset, nextOffset, ownBytes, copy } = candidate.partition;
     const { skipped } = this.#notesOf(candidate);
