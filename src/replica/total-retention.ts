@@ -28,6 +28,7 @@ interface Deleted {
 /**
  * Keeps the log below a size by deleting the oldest records of all topics, whatever their own
  * retention is. Only topics that are compacted and have no `delete` in their policy lose none.
+ *
  * It appends only removals and log starts, which every replica with topics can apply.
  * Topics and producers are in the state before each segment, so they outlast their entries.
  */

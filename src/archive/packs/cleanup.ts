@@ -163,12 +163,10 @@ async function reliableTopicsBefore(
   row: Row,
   options: CallOptions,
 ): Promise<TopicRows | undefined> {
-  try {
-    const topics = topicsIn((await readSide(store, row, options)).state);
-    return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
-  } catch (error) {
-    return unlessDamaged(error);
-  }
+  const side = await readSide(store, row, options).catch(unlessDamaged);
+  if (side === undefined) return undefined;
+  const topics = topicsIn(side.state);
+  return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
 }
 
 function unlessDamaged(error: unknown): undefined {
