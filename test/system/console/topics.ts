@@ -66,6 +66,35 @@ export function topicTests(): void {
     await page.getByText("This topic does not exist").waitFor();
   });
 
+  test("a person enables compaction, deletes a key, and sees what the round removed", async () => {
+    const settings = { "cleanup.policy": "compact", "compaction.enabled": "false" };
+    const topics = [{ name: "prices", settings }];
+    await using server = await startTestServer({ topics, settings: { compactionInterval: 50 } });
+    const prices = server.client().topic("prices");
+    for (const key of "aab") await prices.produce({ key, value: "1" });
+    await using visitor = await visit(`${server.httpUrl}/console/topic?topic=prices`);
+    const { page } = visitor;
+    const dialog = page.getByRole("dialog");
+    await page.getByText("Compaction is not enabled").waitFor();
+    await page.getByRole("button", { name: "Append" }).click();
+    await dialog.getByLabel("Key", { exact: true }).fill("b");
+    await dialog.getByLabel("Delete the key").check();
+    await dialog.getByRole("button", { name: "Append" }).click();
+    await untilFigure(page, "Records", "4");
+    assert.equal((await prices.read(3)).value, null);
+
+    await page.getByRole("link", { name: "Settings" }).click();
+    await page.getByRole("button", { name: "Change" }).click();
+    await dialog
+      .getByLabel("Settings with")
+      .fill("cleanup.policy=compact\ncompaction.enabled=true\nmax.compaction.lag.ms=1");
+    await dialog.getByRole("button", { name: "Save" }).click();
+    await page.getByRole("link", { name: "Partitions" }).click();
+    await page.getByRole("row", { name: /^0 4 0 B .* 2 \d+ B$/ }).waitFor();
+    await untilFigure(page, "Records", "2");
+    await expectAccessible(page);
+  });
+
   test("a topic shows the transaction that holds its readers back, until that ends", async () => {
     await using server = await startTestServer({ topics: [TOPIC] });
     using client = await KafkaClient.open(server.kafka);
