@@ -150,7 +150,10 @@ class TopicTable<Value> implements Table<Value> {
   sync({ signal }: Pick<TableOptions, "signal"> = {}): Promise<void> {
     return new Promise((resolve, reject) => {
       const cancel = (): void => reject(readError(ProglogError.from(signal?.reason, "CANCELLED")));
-      if (signal?.aborted === true) return cancel();
+      if (signal?.aborted === true) {
+        cancel();
+        return;
+      }
       signal?.addEventListener("abort", cancel);
       void this.#requestCheck()
         .then(resolve, reject)
@@ -344,7 +347,10 @@ class TopicTable<Value> implements Table<Value> {
   #troubled(error: ProglogError): void {
     // Before the first check has succeeded, `openTable` rejects with the error.
     if (this.#hasEnded || this.#checked === undefined) return;
-    if (error.code === "CLOSED") return this.#end();
+    if (error.code === "CLOSED") {
+      this.#end();
+      return;
+    }
     const isOvertaken = error.code === "OFFSET_OUT_OF_RANGE";
     if (isOvertaken || error.retryable) {
       this.#mustLoad ||= isOvertaken;
@@ -372,8 +378,8 @@ class TopicTable<Value> implements Table<Value> {
   #report(error: ProglogError): void {
     const { onError } = this.#options;
     try {
-      if (onError !== undefined) return onError(readError(error));
-      this.#warn(error === this.#failure ? "ended" : error.code, error.message);
+      if (onError !== undefined) onError(readError(error));
+      else this.#warn(error === this.#failure ? "ended" : error.code, error.message);
     } catch (thrown) {
       this.#warn("onError", `onError threw ${describeError(thrown)}`);
     }

@@ -17,11 +17,11 @@ import { PartitionReader } from "./partition-reader.ts";
 import { TopicStream } from "./topic-stream.ts";
 
 /** `Topic.table` over gRPC. */
-export async function tableOf<Value>(
+export async function tableOf(
   calls: Calls,
   { log, partition }: RequestedTarget,
   options: TableOptions,
-): Promise<Table<Value>> {
+): Promise<Table<unknown>> {
   checkTablePartition(partition);
   const topic = log || DEFAULT_TOPIC;
   const source: TableSource = {
@@ -34,7 +34,7 @@ export async function tableOf<Value>(
       return new TopicStream(calls, topic, { from, follow, consistency, signal });
     },
   };
-  return openTable<Value>(source, options);
+  return openTable(source, options);
 }
 
 async function endsOf(calls: Calls, log: string, signal: AbortSignal): Promise<TopicEnds> {
