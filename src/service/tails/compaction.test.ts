@@ -247,6 +247,18 @@ test("the released client gets each surviving record once, across switches and c
   }
 });
 
+test("the released client repeats nothing if only the last record of a new batch is left", async () => {
+  for (const isGzip of [false, true]) {
+    const partition = new Partition([batchOf(0, 9, {}), batchOf(9, 10, {})]);
+    const client = new ReleasedClient(0);
+    using reader = client.connect(partition);
+    client.take(await reader.batches());
+    partition.switchTo([batchOf(0, 10, { isGzip, isRemoved: (offset) => !survives(offset) })]);
+    client.take(await reader.batches());
+    assert.equal(client.records.map(({ offset }) => offset).join(""), "0123456789");
+  }
+});
+
 test("the first batch is cut only in a compacted partition, and an unreadable one stays whole", async () => {
   const original = batchOf(0, 6, {});
   const firstMessage = async (batch: Uint8Array, isCompacted: boolean): Promise<Uint8Array[]> => {

@@ -9,6 +9,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   BATCH_ATTRIBUTES,
   BATCH_OVERHEAD_BYTES,
+  batchBaseOffset,
   batchCodec,
   batchEndOffset,
   gapBatch,
@@ -39,8 +40,8 @@ import type { Run } from "./page.ts";
 const largeTurns = new Semaphore(1);
 
 /**
- * The batches of a read at `offset`. The first one is replaced by one that ends after `offset`, and one
- * for its rest. Both have the attribute `erased`, and the rest has no record up to `offset`.
+ * The batches of a read at `offset`. The first one is replaced by one for `offset` alone, and one for
+ * the later offsets, if it has any. Both have the attribute `erased`.
  */
 export async function cutRun(read: readonly Uint8Array[], offset: number): Promise<Run> {
   const [first, ...later] = read;
@@ -56,17 +57,16 @@ export async function cutRun(read: readonly Uint8Array[], offset: number): Promi
  */
 async function cut(batch: Uint8Array, offset: number): Promise<Uint8Array[]> {
   if (isGapBatch(batch)) return [batch];
-  // The usual reconnect. A reader that begins here skips the earlier records itself.
-  if (batchEndOffset(batch) === offset + 1) return [marked(batch)];
+  if (batchEndOffset(batch) - batchBaseOffset(batch) === 1) return [marked(batch)];
   if (!isCompressed(batch)) return piecesOf(batch, undefined, offset);
   try {
     const small = await inflateSmallBatch(batch);
     const pieces = await (small === undefined
       ? largeTurns.run(() => cutLarge(batch, offset))
       : piecesOf(batch, small.records, offset));
-    return sizeOf(pieces) <= limits.batchBytesMax ? pieces : [batch];
+    return sizeOf(pieces) <= limits.batchBytesMax ? pieces : [marked(batch)];
   } catch (caught) {
-    if (isUnreadable(caught)) return [batch];
+    if (isUnreadable(caught)) return [marked(batch)];
     throw caught;
   }
 }
@@ -81,10 +81,9 @@ async function piecesOf(
   inflated: Uint8Array | undefined,
   offset: number,
 ): Promise<Uint8Array[]> {
-  return [
-    await pieceOf(batch, inflated, offset, offset + 1),
-    await pieceOf(batch, inflated, offset + 1, batchEndOffset(batch)),
-  ];
+  const end = batchEndOffset(batch);
+  const first = await pieceOf(batch, inflated, offset, offset + 1);
+  return end === offset + 1 ? [first] : [first, await pieceOf(batch, inflated, offset + 1, end)];
 }
 
 /** The records of a batch from `from` to before `to`, as a batch of their own. */
