@@ -76,7 +76,8 @@ test("rounds end before a batch that cannot be decoded, until it is erased", asy
     plain("a"),
   ]);
   const { fields } = await heard.told("compaction.stopped");
-  assert.match(`${fields["code"]} ${fields["reason"]}`, /^CORRUPT_BATCH .* at offset 2, /);
+  assert.equal(fields["code"], "CORRUPT_BATCH");
+  assert.match(String(fields["reason"]), / at offset 2, /);
   assert.deepEqual((await copy()).offsets, [1]);
   await agent.replica.eraseRecords(TO, { from: 2, to: 5 });
   await compactedTo(6);

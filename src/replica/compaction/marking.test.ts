@@ -28,10 +28,11 @@ function finish(work: Iterator<number>): void {
 }
 
 /** Consecutive batches from offset 0. */
-function batchesOf(groups: readonly RecordInput[][], epochOf = (_at: number) => 1): Uint8Array[] {
+function batchesOf(groups: readonly RecordInput[][], termBatches = Infinity): Uint8Array[] {
   let baseOffset = 0;
   return groups.map((records, at) => {
-    const batch = encodeBatch(records, { baseOffset, leaderEpoch: epochOf(at), nowMs: 1_000 + at });
+    const leaderEpoch = 1 + Math.floor(at / termBatches);
+    const batch = encodeBatch(records, { baseOffset, leaderEpoch, nowMs: 1_000 + at });
     baseOffset += records.length;
     return batch;
   });
@@ -118,7 +119,7 @@ test("a copy has exactly the survivors, unchanged, with any size of the table", 
     const groups = Array.from({ length: 1 + below(random, 40) }, () =>
       Array.from({ length: 1 + below(random, 6) }, () => randomRecord(random)),
     );
-    const batches = batchesOf(groups, (at) => 1 + (at >> 3));
+    const batches = batchesOf(groups, 8);
     const records = batches.flatMap((batch) => decodeBatch(batch));
     const [first, second] = [below(random, 30), 35 + below(random, 30)];
     const rules = {
