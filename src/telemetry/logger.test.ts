@@ -87,6 +87,7 @@ describe("a log line", () => {
     ["value", "what a client stored"],
     ["record.value", "what a client stored"],
     ["record_key", "customer-7"],
+    ["kept_records", "what a client stored"],
     ["authorization", "Bearer abcdefgh.ijkl"],
     ["gossip-key", "c2VjcmV0"],
     ["password", "hunter2"],
@@ -103,7 +104,12 @@ describe("a log line", () => {
   }
 
   test("keeps fields with similar names that are not secret", () => {
-    const line = logged("json", { keys: 3, records_total: 4, path: "/v1/records" });
+    const line = logged("json", {
+      keys: 3,
+      records_total: 4,
+      kept_records: 5,
+      path: "/v1/records",
+    });
     assert.doesNotMatch(line, /redacted/);
   });
 

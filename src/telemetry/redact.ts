@@ -16,7 +16,9 @@ export function redacted(fields: Fields): Record<string, string | number | boole
   const clean: Record<string, string | number | boolean> = {};
   for (const [name, value] of Object.entries(fields)) {
     if (value === undefined) continue;
-    if (SECRET.test(name.toLowerCase())) clean[plainText(name)] = REDACTED;
+    // A number of records is a count, not their content.
+    const isCount = typeof value === "number" && name.endsWith("records");
+    if (!isCount && SECRET.test(name.toLowerCase())) clean[plainText(name)] = REDACTED;
     else clean[plainText(name)] = typeof value === "string" ? plainText(value) : value;
   }
   return clean;
