@@ -4,7 +4,7 @@ import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { decodeBase64, readRecordLine } from "../../api/index.ts";
 import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
-import type { Ack, Compression, RecordHeader, RecordInput } from "../../client/index.ts";
+import type { Ack, Client, Compression, RecordHeader, RecordInput } from "../../client/index.ts";
 import {
   addClientOptions,
   addressOf,
@@ -22,7 +22,7 @@ import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";
 import { counted } from "../output/counted.ts";
 import { noticeOnce } from "../output/notice.ts";
 import type { Context, Run } from "../run.ts";
-import { noticeOfPartitions } from "../topic-shape.ts";
+import { findTopic, noticeOfPartitions } from "../topic-shape.ts";
 
 type Format = "value" | "json" | "base64";
 
@@ -115,6 +115,9 @@ async function produce(context: Context, options: ProduceOptions): Promise<undef
   const address = addressOf(context, options);
   await using client = connectTo(context, address, options);
   const { topic, partition, create, compression } = options;
+  if (options.delete !== undefined && topic !== undefined && partition === undefined) {
+    await requireOnePartition(client, topic, signal);
+  }
   const log =
     partition !== ALL_PARTITIONS
       ? topicOf(client, { topic, partition }, create)
@@ -153,6 +156,20 @@ async function produce(context: Context, options: ProduceOptions): Promise<undef
   }
   if (isOutputClosed) throw acks.outputClosed();
   return undefined;
+}
+
+/** A tombstone in another partition than its key deletes nothing, and no default is right for all writers. */
+async function requireOnePartition(
+  client: Client,
+  name: string,
+  signal: AbortSignal,
+): Promise<void> {
+  const count = (await findTopic(client, name, signal))?.partitions.length ?? 1;
+  if (count === 1) return;
+  throw new ProglogError(
+    "INVALID_ARGUMENT",
+    `${name} has ${count} partitions, and a tombstone deletes its key only in its own: add --partition all if the key chose the partition of its records, or the number of that partition`,
+  );
 }
 
 async function* recordsOf(
