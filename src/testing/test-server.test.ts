@@ -3,6 +3,7 @@ import { existsSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, test } from "node:test";
+import { setTimeout as delay } from "node:timers/promises";
 import { Kafka, logLevel } from "kafkajs";
 import { startTestServer, type TestServerOptions } from "./index.ts";
 import { kafkaListenerOf } from "./kafka-listener.ts";
@@ -24,6 +25,17 @@ describe("a server for tests", () => {
       await server.close();
       assert.ok(!existsSync(dataDir));
       await assert.rejects(client.read(offset), { code: "CLOSED" });
+    }
+  });
+
+  // The timeout is below the default of `compactionInterval`.
+  test("compacts without a setting of the server", { timeout: 9_000 }, async (t) => {
+    const settings = { "cleanup.policy": "compact", "max.compaction.lag.ms": "1" };
+    await using server = await startTestServer({ topics: [{ name: "t", settings }] });
+    const client = server.client();
+    for (const value of ["1", "2"]) await client.topic("t").produce({ key: "k", value });
+    while ((await client.describeTopic("t")).partitions[0]?.compaction?.records !== 1) {
+      await delay(20, undefined, { signal: t.signal });
     }
   });
 

@@ -83,6 +83,8 @@ export async function startTestServer(options: TestServerOptions = {}): Promise<
       kafkaPort: kafkaPort === undefined || kafkaPort === 0 ? "auto" : kafkaPort,
       kafkaCreateTopics: true,
       kafkaGroupDelay: 0,
+      // With the default of 10 s, a test that waits for a round exceeds the timeout of most runners.
+      compactionInterval: 250,
       bootstrap: true,
       fsync: "relaxed",
       ...settings,
