@@ -134,8 +134,11 @@ export class LogService {
       Consume: unaryCounted(statusOf, (request, call) => {
         this.#checkOpen();
         const signal = lazySignalOf(call);
-        const turn = (make: () => Promise<Buffer>): Promise<Buffer> =>
-          inRoomOf(call, signal, async () => counted(call, await make()));
+        const turn = (make: () => Promise<Buffer | undefined>): Promise<Buffer | undefined> =>
+          inRoomOf(call, signal, async () => {
+            const answer = await make();
+            return answer && counted(call, answer);
+          });
         const access = openCallOf(call)?.access;
         return consume(this.#tails, request, signal, spanOf(call), turn, access);
       }),

@@ -54,7 +54,7 @@ export function needsFreshness({ log }: PartitionTails, request: ReadRequest): b
 
 type Encode<T> = (cursor: RecordCursor, term: number) => T;
 /** Runs the function when there is room for its answer. */
-type Turn<T> = (make: () => Promise<T>) => Promise<T>;
+type Turn<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
 
 /**
  * Reads and encodes the first record at or after an offset. Throws `OFFSET_OUT_OF_RANGE`: below the
@@ -77,14 +77,9 @@ export async function readRecord<T>(
   for (let from = offset; from < end;) {
     if (from >= log.stableOffset) await tails.waitFor(from, signal(), "stableOffset");
     const { stableOffset } = log;
-    try {
-      return await turn(() => readStable(tails, from, signal, encode, span));
-    } catch (caught) {
-      const isGap =
-        ProglogError.from(caught).code === "OFFSET_OUT_OF_RANGE" && from >= log.lowestOffset;
-      if (!isGap) throw caught;
-      from = stableOffset;
-    }
+    const record = await turn(() => readStable(tails, from, signal, encode, span));
+    if (record !== undefined) return record;
+    from = stableOffset;
   }
   // With the detail `offset`, clients would get the sentence for an offset outside of the log.
   const details = { lowest: String(log.lowestOffset), next: String(end) };
@@ -92,14 +87,14 @@ export async function readRecord<T>(
   throw new ProglogError("OFFSET_OUT_OF_RANGE", message, { details });
 }
 
-/** Throws `OFFSET_OUT_OF_RANGE` also if there is no record before the stable offset. */
+/** Resolves with undefined if there is no record before the stable offset. */
 async function readStable<T>(
   source: PartitionTails,
   offset: number,
   signal: () => AbortSignal,
   encode: Encode<T>,
   span?: Span,
-): Promise<T> {
+): Promise<T | undefined> {
   const { log, all } = source;
   if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
   const cached = log.readCached(offset, 1);
@@ -128,7 +123,7 @@ async function readStable<T>(
     if (record !== undefined) return record;
     next = nextOffset;
   }
-  throw offsetOutOfRange(offset, log);
+  return undefined;
 }
 
 /** The first record at or after an offset; undefined if the rest of its batch has none. */

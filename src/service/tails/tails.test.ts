@@ -11,6 +11,7 @@ import {
   crc32c,
   decodeBatch,
   encodeBatch,
+  offsetOutOfRange,
   ProglogError,
   splitBatches,
   systemClock,
@@ -224,6 +225,16 @@ for (const cached of [true, false]) {
     await assert.rejects(read(13), { code: "OFFSET_OUT_OF_RANGE" });
   });
 }
+
+test("a single read does not take records that the server lacks for a gap", async () => {
+  const log = new MemoryCommitLog({ cached: false });
+  await append(log, 3);
+  const missing = offsetOutOfRange(0, { lowestOffset: 2 });
+  log.read = () => Promise.reject(missing);
+  const signal = (): AbortSignal => AbortSignal.timeout(10_000);
+  const read = readRecord(new Tails(log).of(log.reader), 0, signal, (cursor) => cursor.offset);
+  await assert.rejects(read, missing);
+});
 
 test("a stream without records to send gives its room for them back", async () => {
   const log = new LogWithGaps();
