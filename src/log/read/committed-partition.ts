@@ -6,7 +6,7 @@ import type { Partition } from "../topics/topic-table.ts";
 import { readTwice } from "./reader.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
 import type { TailCache } from "./tail-cache.ts";
-import { missingCopy } from "./topic-reader.ts";
+import { missingCopy, perhapsCompacted } from "./topic-reader.ts";
 import type { FoundBatch, TopicReader } from "./topic-reader.ts";
 import { isUntracked } from "./transaction-filter.ts";
 
@@ -88,7 +88,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     return batches?.some((batch) => isUntracked(batch, table)) === true ? undefined : batches;
   }
 
-  /** Throws the error of `missingCopy` if only later entries have the records. */
+  /** Throws an error for which `awaitsCopy` is true if only later entries can have the records. */
   async readBatches(offset: number, options: ReadBatchesOptions): Promise<Uint8Array[]> {
     if (offset >= options.limitOffset) return [];
     const cached = this.readCached(offset, options);
@@ -169,7 +169,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
         if (!hasMoved()) return result;
       } catch (error) {
         if (!(error instanceof ProglogError)) throw error;
-        if (!hasMoved()) throw this.#missingIfCompacted(error, offset);
+        if (!hasMoved()) throw this.#markedIfBehind(error, offset);
       }
     }
     const message = `the topic "${this.#name}" was compacted ${ROUTES_MAX} times during one read: try again`;
@@ -183,11 +183,12 @@ export class CommittedPartition implements PartitionReads, PartitionId {
 
   /**
    * A replica that catches up can lack records that its table still has, because the others have
-   * removed them since. If a round may have done that, a reader must not skip them.
+   * removed them since. If a round has done that, a reader must not skip them. The policy can have
+   * become `compact` in the entries that are missing too.
    */
-  #missingIfCompacted(error: ProglogError, offset: number): ProglogError {
-    const isMissing = error.code === "OFFSET_OUT_OF_RANGE" && this.isCompacted;
-    if (!isMissing || offset < this.lowestOffset) return error;
+  #markedIfBehind(error: ProglogError, offset: number): ProglogError {
+    if (error.code !== "OFFSET_OUT_OF_RANGE" || offset < this.lowestOffset) return error;
+    if (!this.isCompacted) return perhapsCompacted(error);
     return missingCopy(offset, Math.max(offset + 1, Number(error.details["lowest"] ?? 0)));
   }
 

@@ -495,7 +495,12 @@ export function missingCopy(offset: number, end: number): ProglogError {
   );
 }
 
-/** Whether an error is one of `missingCopy`. It ends when the replica has caught up. */
+/** `OFFSET_OUT_OF_RANGE` for records that are deleted, unless later entries have a copy of them. */
+export function perhapsCompacted({ code, message, details }: ProglogError): ProglogError {
+  return new ProglogError(code, message, { details: { ...details, awaits: AWAITS } });
+}
+
+/** Whether a read must be repeated when the replica has caught up, before a client gets its error. */
 export function awaitsCopy(error: unknown): boolean {
   return error instanceof ProglogError && error.details["awaits"] === AWAITS;
 }
