@@ -83,7 +83,6 @@ export {
   offsetsOf,
   PART_HEAD_BYTES,
   type PartitionId,
-  type PartOrigin,
   partsIn,
   partsOf,
   type Removal,

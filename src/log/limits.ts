@@ -1,3 +1,5 @@
+import { topicStateBytesMax } from "../base/limits.ts";
+
 export * from "../base/limits.ts";
 
 const KiB = 1024;
@@ -156,6 +158,8 @@ export const retentionFailedPasses = 60;
  * another subject has filled the table. They need at most 1 MiB.
  */
 export const topicsReserved = 2_000;
+/** A larger table gets no further copies, because a full one refuses every change of a topic. */
+export const copyingStateBytesMax: number = topicStateBytesMax - 1 * MiB;
 
 /** The points of 16 bytes in which `RecordCounts` remembers hidden offsets: of a partition, and of all. */
 export const hiddenPointsMax = 1_024;

@@ -118,8 +118,6 @@ export interface ListedTopic extends TopicState {
     readonly lowestOffset: number;
     readonly nextOffset: number;
     readonly stableOffset: number;
-    readonly appendedBytes: number;
-    readonly removedBytes: number;
     /** With the records that compaction has kept. */
     readonly sizeBytes: number;
     /** The first offset that no round of compaction has covered, and the size from there on. */

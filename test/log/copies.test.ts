@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FaultDisk } from "../../sim/disk/index.ts";
 import { ENTRY_TYPE, hasErasedRecords, seededRandom } from "../../src/base/index.ts";
-import type { TopicSettings } from "../../src/base/index.ts";
+import type { EntryType, TopicSettings } from "../../src/base/index.ts";
 import { noSideState } from "../../src/log/format/control-entries.ts";
 import {
   awaitsCopy,
@@ -14,11 +14,13 @@ import {
   encodeRemovals,
   encodeTopicChange,
   isRemovedIn,
+  planChange,
   TopicRows,
   TopicTable,
   withoutRemoved,
 } from "../../src/log/index.ts";
 import type { CompactionStep, Log, LogOptions } from "../../src/log/index.ts";
+import { topicStateBytesMax } from "../../src/log/limits.ts";
 import { COMPACT, CopyRig, keyedBatch, PLACE, readAllRecords, readsOf } from "./copy-rig.ts";
 import { compactByHand } from "./rounds.ts";
 import { TransactionRig } from "./transaction-rig.ts";
@@ -202,6 +204,41 @@ test("steps that do not fit the table are refused", async () => {
   refuses({ kind: "cancel", ...PLACE, copyId }, /damaged/);
 });
 
+test("copies do not fill the table, so topics can still be changed and created", () => {
+  const table = new TopicTable();
+  let index = 0;
+  const put = (type: EntryType, payload: Uint8Array): void =>
+    table.apply({
+      index: ++index,
+      term: 1,
+      baseOffset: 0,
+      appendedAt: 1,
+      type,
+      recordCount: 0,
+      payload,
+    });
+  const create = (name: string, partitions: number, settings: TopicSettings): void =>
+    put(ENTRY_TYPE.topic, encodeTopicChange({ kind: "create", name, partitions, settings }));
+  for (let n = 0; n < 8; n++) create(`compacted${n}`, 1_024, COMPACT);
+  const partitions = [...table.all].flatMap((topic) => topic.partitions);
+  const note = "x".repeat(4_000);
+  while (table.encodedBytes < topicStateBytesMax - 1_100_000) create(`t${index}`, 1, { note });
+  const compactAll = (): void => {
+    for (const { topicId, partition } of partitions) {
+      const begin = { kind: "begin", topicId, partition, offset: 0 } as const;
+      checkCompaction(begin, table);
+      put(ENTRY_TYPE.compaction, encodeCompaction(begin));
+      const numbers = { copyId: index, removedBytes: 0, removedRecords: 0, tombstones: undefined };
+      put(ENTRY_TYPE.compaction, encodeCompaction({ ...begin, ...numbers, kind: "switch" }));
+    }
+  };
+  assert.throws(compactAll, { code: "RESOURCE_EXHAUSTED" });
+  const settings = { "compaction.enabled": "false" };
+  assert.ok(planChange({ kind: "set", name: "compacted0", settings }, table));
+  assert.ok(planChange({ kind: "create", name: "new" }, table));
+  checkCompaction({ kind: "begin", topicId: 1, partition: 0, offset: 0 }, table);
+});
+
 test("a removal raises the lowest offset of the copy, and deletes the copy at its end", async () => {
   const { rig } = await start();
   await rig.round({ end: 5 });
@@ -306,23 +343,30 @@ for (const settings of [COMPACT, {}]) {
   });
 }
 
-test("a newcomer whose first entry is behind the former copy skips no key", async () => {
-  const { rig, log } = await start();
-  await rig.round();
-  const firstIndex = log.lastIndex + 1;
-  rig.write("c=2");
-  await rig.round();
-  const { log: newcomer } = await newLog();
-  await newcomer.reset(await log.committedEntries.stateAt(firstIndex, noSideState));
-  for (const entry of rig.entries.slice(firstIndex - 1)) {
-    assert.equal(await checkFollower(rig, newcomer), true);
-    await assert.rejects(readsOf(newcomer).offsetAtTime(0), awaitsCopy);
-    newcomer.append(entry);
-    await newcomer.sync();
-    newcomer.setCommitIndex(entry.index);
-  }
-  assert.equal(await checkFollower(rig, newcomer), false);
-});
+// Without a copy, nothing tells it yet that the policy has become `compact`.
+for (const [what, code] of [
+  ["the former copy", "DATA_LOSS"],
+  ["the originals", "OFFSET_OUT_OF_RANGE"],
+] as const) {
+  test(`a newcomer whose first entry is behind ${what} skips no key`, async () => {
+    const { rig, log } = await start({}, {});
+    if (what === "the former copy") await rig.round();
+    const firstIndex = log.lastIndex + 1;
+    rig.write("c=2");
+    await rig.round();
+    const { log: newcomer } = await newLog();
+    await newcomer.reset(await log.committedEntries.stateAt(firstIndex, noSideState));
+    for (const entry of rig.entries.slice(firstIndex - 1)) {
+      assert.equal(await checkFollower(rig, newcomer), true);
+      await assert.rejects(readsOf(newcomer).offsetAtTime(0), awaitsCopy);
+      await assert.rejects(readAllRecords(newcomer), { code });
+      newcomer.append(entry);
+      await newcomer.sync();
+      newcomer.setCommitIndex(entry.index);
+    }
+    assert.equal(await checkFollower(rig, newcomer), false);
+  });
+}
 
 /** Rounds between all other changes, truncations, restarts and the deletion of segments. */
 async function runProgram(seed: number, steps: number): Promise<void> {

@@ -42,10 +42,10 @@ function checkEnd(step: CompactionSwitch, { origin, lowestOffset, nextOffset }: 
 
 /** A further round replaces the copy of its partition, so only the first one needs room. */
 function checkRoom(partition: Partition, { encodedBytes }: TopicTable): void {
-  if (partition.copy !== undefined || encodedBytes <= limits.topicStateBytesMax) return;
+  if (partition.copy !== undefined || encodedBytes <= limits.copyingStateBytesMax) return;
   throw new ProglogError(
     "RESOURCE_EXHAUSTED",
-    `the table of topics has ${encodedBytes} bytes, and no room for a copy; at most ${limits.topicStateBytesMax} are allowed: delete topics that are no longer needed`,
+    `the table of topics has ${encodedBytes} bytes, and takes further copies only up to ${limits.copyingStateBytesMax}: delete topics that are no longer needed`,
     { notAppended: true, details: { retryable: "false" } },
   );
 }

@@ -33,7 +33,7 @@ export function newCopyState(firstOffset: number): CopyState {
   };
 }
 
-export const COPY_STATE_BYTES = 80;
+const COPY_STATE_BYTES = 80;
 
 /** The format is in `docs/format.md`. `origin` is the partition whose records the copy has. */
 export function encodeCopyState(origin: PartitionId, state: CopyState): Uint8Array {
