@@ -2,11 +2,18 @@ import type { Violation } from "./checkers/index.ts";
 
 /**
  * What is simulated: the Raft core on simulated disks, a replica with its log, whole servers, the
- * coordinator of Kafka's groups, consumers with their leases, replicas with their archive, or replicas with
- * Kafka's transactions.
+ * coordinator of Kafka's groups, consumers with their leases, replicas with their archive, with Kafka's
+ * transactions, or with compacted topics.
  */
 export type Subject =
-  "core" | "replica" | "cluster" | "groups" | "consumers" | "archive" | "transactions";
+  | "core"
+  | "replica"
+  | "cluster"
+  | "groups"
+  | "consumers"
+  | "archive"
+  | "transactions"
+  | "compaction";
 
 export interface RunOptions {
   readonly seed: number;

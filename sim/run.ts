@@ -13,6 +13,7 @@ export const SUBJECTS: readonly Subject[] = [
   "consumers",
   "archive",
   "transactions",
+  "compaction",
 ];
 
 /** Runs one seed. */
@@ -40,6 +41,10 @@ export async function run(options: RunOptions): Promise<RunResult> {
     case "transactions": {
       const { runTransactions } = await import("./transactions/run.ts");
       return runTransactions(options);
+    }
+    case "compaction": {
+      const { runCompaction } = await import("./compaction/run.ts");
+      return runCompaction(options);
     }
   }
 }

@@ -16,6 +16,7 @@ const SEEDS = {
   consumers: 3,
   archive: 2,
   transactions: 2,
+  compaction: 2,
 } as const;
 
 for (const subject of SUBJECTS) {

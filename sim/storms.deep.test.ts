@@ -14,6 +14,7 @@ const SEEDS = {
   consumers: 10,
   archive: 6,
   transactions: 8,
+  compaction: 8,
 } as const;
 
 for (const subject of SUBJECTS) {

@@ -15,6 +15,7 @@
  */
 export { type AppendAttempt, checkHistory, type Operation } from "./history.ts";
 export { LogStart } from "./log-start.ts";
+export { CommittedChain } from "./committed-chain.ts";
 export type { EntryFacts, LogFacts, Report, StateFacts, VoteFacts } from "./observation.ts";
 export { OneCluster } from "./one-cluster.ts";
 export { Participants, type Participation } from "./participants.ts";

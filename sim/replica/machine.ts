@@ -11,6 +11,7 @@ import {
 } from "../../src/base/index.ts";
 import { Log } from "../../src/log/index.ts";
 import {
+  type CompactionOptions,
   type PeerMessage,
   ProducerTable,
   Replica,
@@ -30,6 +31,8 @@ export const DIRECTORY = "/data/logs/default";
 /** A machine with a simulated disk and a replica on it, alone or in a whole server. */
 export abstract class DiskMachine extends Machine {
   disk: FaultDisk;
+  /** Gets the log events of the replica. */
+  logged: Observer["log"] | undefined;
   readonly #durableEnd: DurableEnd = new DurableEnd(DIRECTORY);
 
   constructor(site: Site, number: number, name?: string) {
@@ -108,8 +111,9 @@ export abstract class DiskMachine extends Machine {
 
   protected readonly observer: Observer = {
     ...silentObserver,
-    log: (_level, event) => {
+    log: (level, event, fields) => {
       if (event === "replica.append-failed") this.coreRestarted = true;
+      this.logged?.(level, event, fields);
     },
   };
 
@@ -143,6 +147,8 @@ export abstract class DiskMachine extends Machine {
 
 /** Code that runs in the process of a replica. Each life calls these in order, as far as it gets. */
 export interface Companion {
+  /** Without this, the replica runs no rounds. */
+  readonly compaction?: CompactionOptions;
   /** The replica starts when this resolves. */
   opened(log: Log): Promise<void> | void;
   started(replica: Replica): void;
@@ -233,6 +239,7 @@ export class ReplicaMachine extends DiskMachine {
         };
       },
       catchUpBytesPerSecond: this.site.swarm.catchUpBytesPerSecond,
+      compaction: this.companion?.compaction,
       schedule: (task) => void clock.after(0, task),
       peers: {
         send: (message) => {

@@ -12,7 +12,7 @@
  *
  * T4 compares the tables of replicas at equal indexes, with the transactions in them.
  */
-import type { Report } from "../checkers/index.ts";
+import { CommittedChain, type Report } from "../checkers/index.ts";
 import { labelOf, type EntryFacts, type PartFacts, type Position } from "./entries.ts";
 
 /** Workers commit offsets for `input`. Their records for `output` begin with `worker:input`. */
@@ -50,21 +50,11 @@ export interface SentBatch {
   readonly values: readonly string[];
 }
 
-interface EntryId {
-  readonly index: number;
-  readonly term: number;
-  readonly previousTerm: number;
-}
-
-export class Ledger {
-  /** The last entry that is known to be committed. */
-  index = 0;
+export class Ledger extends CommittedChain<EntryFacts> {
   /** By producer id. */
   readonly open: Map<number, Transaction> = new Map();
   readonly ended = { commits: 0, aborts: 0, records: 0 };
   readonly #report: Report;
-  /** By index and term. */
-  readonly #sent = new Map<string, { previousTerm: number; facts: EntryFacts | undefined }>();
   /** By topic id, also of deleted topics. */
   readonly #topics = new Map<number, Partition[]>();
   readonly #deleted = new Set<number>();
@@ -74,31 +64,8 @@ export class Ledger {
   readonly #commits = new Map<string, Transaction>();
 
   constructor(report: Report) {
+    super();
     this.#report = report;
-  }
-
-  /** A replica sends an entry to another one. `read` is called for unknown entries only. */
-  sent({ index, term, previousTerm }: EntryId, read: () => EntryFacts | undefined): void {
-    const key = `${index}/${term}`;
-    if (!this.#sent.has(key)) this.#sent.set(key, { previousTerm, facts: read() });
-  }
-
-  /**
-   * A replica in `term` has this commit index. The leader of that term has all entries up to there, so if
-   * it has made one at the index, that is the committed one.
-   */
-  committed(commitIndex: number, term: number): void {
-    const entries: (EntryFacts | undefined)[] = [];
-    for (let index = commitIndex, at = term; index > this.index; index--) {
-      const entry = this.#sent.get(`${index}/${at}`);
-      if (entry === undefined) return;
-      entries.push(entry.facts);
-      at = entry.previousTerm;
-    }
-    for (const facts of entries.reverse()) {
-      this.index += 1;
-      if (facts !== undefined) this.#apply(facts);
-    }
   }
 
   partition(topicId: number, partition: number): Partition | undefined {
@@ -141,7 +108,7 @@ export class Ledger {
     this.#report("K3", `${what} has "${found}", but "${describe(sent)}" was sent`);
   }
 
-  #apply(facts: EntryFacts): void {
+  protected override apply(facts: EntryFacts): void {
     switch (facts.kind) {
       case "create": {
         const partitions = Array.from({ length: facts.partitions }, (_, number) => {

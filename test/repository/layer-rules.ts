@@ -89,7 +89,10 @@ export const SIM_ENTERS: ReadonlySet<string> = new Set([
   "src/kafka/wire.ts",
   "src/service/consume.ts",
   "src/service/memory/meter.ts",
+  "src/service/tails/page.ts",
+  "src/service/tails/stream.ts",
   "src/service/tails/tails.ts",
+  "src/service/targets.ts",
 ]);
 
 /** Folders that web pages load. */

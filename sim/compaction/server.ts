@@ -1,0 +1,93 @@
+import { CONSUMERS_TOPIC, ProglogError, silentObserver } from "../../src/base/index.ts";
+import { Consumers } from "../../src/consumers/index.ts";
+import type { Log } from "../../src/log/index.ts";
+import { ClusterLog, type CompactionOptions, type Replica } from "../../src/replica/index.ts";
+import { Meter } from "../../src/service/memory/meter.ts";
+import { Tails } from "../../src/service/tails/tails.ts";
+import type { Companion, ReplicaMachine } from "../replica/machine.ts";
+import type { Mixture } from "./mixture.ts";
+
+/** What one life of a process serves. */
+export interface Served {
+  readonly replica: Replica;
+  readonly log: Log;
+  readonly topics: ClusterLog;
+  readonly tails: Tails;
+  readonly consumers: Consumers;
+}
+
+/** The streams and the consumers above a replica. Nothing is forwarded. */
+export class Server implements Companion {
+  readonly machine: ReplicaMachine;
+  readonly compaction: CompactionOptions;
+  readonly #mixture: Mixture;
+  /** The ends of the calls that have no answer yet. */
+  readonly #calls = new Set<(error: ProglogError) => void>();
+  #served: Served | undefined;
+
+  constructor(machine: ReplicaMachine, mixture: Mixture) {
+    this.machine = machine;
+    this.#mixture = mixture;
+    this.compaction = { limits: mixture.limits };
+  }
+
+  get served(): Served | undefined {
+    return this.#served?.replica === this.machine.replica ? this.#served : undefined;
+  }
+
+  opened(): void {
+    this.#served = undefined;
+    for (const end of [...this.#calls]) end(connectionEnded());
+  }
+
+  started(replica: Replica): void {
+    const { process, random, log } = this.machine;
+    const { clock } = process;
+    const schedule = (task: () => void): void => void clock.after(0, task);
+    const topics = new ClusterLog(replica, {
+      ask: () => Promise.reject(replica.notLeader()),
+      gate: { enter: () => undefined, leave: () => undefined },
+      clock,
+      random,
+      schedule,
+    });
+    const consumers = new Consumers({
+      topics,
+      deleteBefore: (offset) =>
+        replica.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+      onLeaderChange: (listener) => replica.onChange(listener),
+      isKafkaGroup: () => Promise.resolve(false),
+      clock,
+      observer: silentObserver,
+      random,
+      schedule,
+      meter: new Meter(),
+      laneLimits: this.#mixture.laneLimits,
+    });
+    const tails = new Tails(topics, clock, schedule);
+    this.#served = { replica, log: log as Log, topics, tails, consumers };
+  }
+
+  /** Calls the server. If its process ends, the call is rejected at the next start. */
+  call<T>(work: (served: Served) => Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      if (!this.machine.isUp) throw connectionEnded();
+      const end = (error: unknown): void => {
+        this.#calls.delete(end);
+        reject(error as Error);
+      };
+      this.#calls.add(end);
+      this.machine.run(() => {
+        const { served } = this;
+        (async () => (served ? work(served) : Promise.reject(connectionEnded())))().then((value) => {
+          this.#calls.delete(end);
+          resolve(value);
+        }, end);
+      }, true);
+    });
+  }
+}
+
+function connectionEnded(): ProglogError {
+  return new ProglogError("UNAVAILABLE", "the connection has ended");
+}
