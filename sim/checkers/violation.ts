@@ -57,6 +57,8 @@
  * The archive: A1 to A5, see `sim/archive/auditor.ts`.
  *
  * Transactions: K1 to K7, see `sim/transactions/ledger.ts`.
+ *
+ * Compaction: L1 to L7, see `sim/compaction/ledger.ts`.
  */
 export interface Violation {
   /** A code of the list above, or `assertion` for an error that was thrown. */

@@ -66,7 +66,6 @@ export function drawMixture(random: Random): Mixture {
       stepBytes: pick(300, 4_096),
       spanRecordsMin: pick(2, 1_024),
       batchBytesMax: pick(200, 600, 4_096),
-      batchOffsetsMax: pick(40, 2 ** 24),
       bytesPerSecond: pick(0, 16_384),
       uncommittedBytesMax: pick(600, 8_192),
       retryMs: 300,

@@ -4,6 +4,7 @@ const RECORDS = 0;
 const TOPIC_RECORDS = 6;
 const TRANSACTION = 9;
 const PART_HEAD_BYTES = 16;
+const BATCH_PREFIX_BYTES = 12;
 /** A batch of this size has lost its records to a removal. */
 const BATCH_HEAD_BYTES = 61;
 
@@ -24,15 +25,17 @@ export class ContentDigests {
   readonly #known = new Map<string, { readonly whole: number; readonly rest: number }>();
 
   of({ index, term, type, payload }: Entry): number {
-    const batches = type === RECORDS ? [payload] : partsOf(type, payload).map(({ batch }) => batch);
-    const isWhole = batches.every((batch) => batch.length > BATCH_HEAD_BYTES && !hasErased(batch));
+    const parts =
+      type === RECORDS ? [{ batch: payload, formerBytes: 0 }] : partsOf(type, payload);
+    const isWhole = parts.every(({ batch }) => batch.length > BATCH_HEAD_BYTES && !hasErased(batch));
     const whole = crc32(payload);
     const key = `${index}/${term}`;
-    const rest = batches.reduce(
-      (digest, batch) => crc32(restOf(batch, type !== RECORDS), digest),
+    const rest = parts.reduce(
+      (digest, part) => crc32(restOf(part), digest),
       crc32(payload.subarray(0, headBytesOf(type, payload)), type),
     );
-    if (isWhole) this.#known.set(key, { whole, rest });
+    // The batches of a copy look erased from the start.
+    if (isWhole || !this.#known.has(key)) this.#known.set(key, { whole, rest });
     const known = this.#known.get(key);
     return known?.rest === rest ? known.whole : whole;
   }
@@ -44,16 +47,18 @@ function hasErased(batch: Uint8Array): boolean {
 }
 
 /** The size when it was appended: without its records, in place of the checksum; otherwise at the end. */
-function sizeOf(batch: DataView): number {
-  if (batch.byteLength === BATCH_HEAD_BYTES) return batch.getUint32(17);
-  const isErased = (batch.getUint8(21) & 0x40) !== 0;
-  return isErased ? batch.getUint32(batch.byteLength - 4, true) : batch.byteLength;
+function sizeOf(stored: Uint8Array): number {
+  const view = new DataView(stored.buffer, stored.byteOffset, stored.byteLength);
+  if (stored.length === BATCH_HEAD_BYTES) return view.getUint32(17);
+  // The highest bit marks the batch of a copy.
+  return hasErased(stored) ? view.getUint32(stored.length - 4, true) % 2 ** 31 : stored.length;
 }
 
 interface Part {
   readonly topicId: number;
   readonly partition: number;
   readonly batch: Uint8Array;
+  readonly formerBytes: number;
 }
 
 /** The batches for topics in an entry. */
@@ -67,7 +72,10 @@ export function partsOf(type: number, payload: Uint8Array): Part[] {
       view.getUint32(at + 8, true),
     ];
     const end = at + PART_HEAD_BYTES + view.getUint32(at + 12, true);
-    parts.push({ topicId, partition, batch: payload.subarray(at + PART_HEAD_BYTES, end) });
+    const stored = payload.subarray(at + PART_HEAD_BYTES, end);
+    const batchBytes = BATCH_PREFIX_BYTES + view.getUint32(at + PART_HEAD_BYTES + 8);
+    const batch = stored.subarray(0, batchBytes);
+    parts.push({ topicId, partition, batch, formerBytes: sizeOf(stored) });
     at = end;
   }
   return parts;
@@ -79,10 +87,9 @@ function headBytesOf(type: number, { buffer, byteOffset }: Uint8Array): number {
 }
 
 /** Offsets, size (only in topics), number of records and the producer's stamp. */
-function restOf(batch: Uint8Array, isOfTopic: boolean): Uint8Array {
-  const view = new DataView(batch.buffer, batch.byteOffset, batch.byteLength);
+function restOf({ batch, formerBytes }: Pick<Part, "batch" | "formerBytes">): Uint8Array {
   const rest = Buffer.alloc(38);
-  if (isOfTopic) rest.writeUInt32BE(sizeOf(view), 0);
+  rest.writeUInt32BE(formerBytes, 0);
   rest.set(batch.subarray(0, 8), 4);
   rest.set(batch.subarray(12, 16), 12);
   rest.set(batch.subarray(23, 27), 16);
