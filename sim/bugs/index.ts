@@ -10,6 +10,7 @@
  */
 import { ARCHIVE_BUGS } from "./archive-bugs.ts";
 import type { Bug, Mistake } from "./bug.ts";
+import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { CORE_BUGS } from "./core-bugs.ts";
 import { FOUND_BY } from "./found-by.ts";
@@ -33,6 +34,7 @@ export const MISTAKES: readonly Mistake[] = [
   ...CONSUMER_BUGS,
   ...ARCHIVE_BUGS,
   ...TRANSACTION_BUGS,
+  ...COMPACTION_BUGS,
 ];
 
 /** The bugs that have a finder. */

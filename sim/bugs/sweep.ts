@@ -2,6 +2,7 @@ import type { Subject } from "../outcome.ts";
 import { SCENARIOS } from "../scenarios/index.ts";
 import { ARCHIVE_BUGS } from "./archive-bugs.ts";
 import type { Finder, Mistake } from "./bug.ts";
+import { COMPACTION_BUGS } from "./compaction-bugs.ts";
 import { CONSUMER_BUGS } from "./consumer-bugs.ts";
 import { SERVER_BUGS } from "./server-bugs.ts";
 import { TRANSACTION_BUGS } from "./transaction-bugs.ts";
@@ -22,6 +23,7 @@ const SCRIPTS_AFTER_SECONDS = 10;
 const SCRIPT_PREFIXES: Partial<Record<Subject, string>> = {
   archive: "archive-",
   transactions: "transaction-",
+  compaction: "compaction-",
 };
 
 /** The smallest subject that runs the mistake, and the simulated minutes of each seed. */
@@ -31,6 +33,7 @@ function stageOf(bug: Mistake): { readonly subject: Subject; readonly minutes: n
   if (CONSUMER_BUGS.includes(bug)) return { subject: "consumers", minutes: 0.5 };
   if (ARCHIVE_BUGS.includes(bug)) return { subject: "archive", minutes: 0.25 };
   if (TRANSACTION_BUGS.includes(bug)) return { subject: "transactions", minutes: 0.1 };
+  if (COMPACTION_BUGS.includes(bug)) return { subject: "compaction", minutes: 0.1 };
   if (bug.file.startsWith("src/groups")) return { subject: "groups", minutes: 1 };
   return { subject: bug.file.startsWith("src/raft") ? "core" : "replica", minutes: 1 };
 }
@@ -48,7 +51,7 @@ export async function sweep(bug: Mistake, cpuSecondsMax: number): Promise<Found 
   let runs = 0;
   const byScripts = async (): Promise<Found | undefined> => {
     for (const name of Object.keys(SCENARIOS)) {
-      if (/^(archive|transaction)-/.exec(name)?.[0] !== prefix) continue;
+      if (/^(archive|transaction|compaction)-/.exec(name)?.[0] !== prefix) continue;
       runs += 1;
       const [violation] = await simulator.scenario(name);
       if (violation === undefined) continue;

@@ -1,7 +1,8 @@
+import type { Entry, TopicPartition } from "../../src/base/index.ts";
 import type { PeerMessage } from "../../src/replica/index.ts";
 import type { ReplicaMachine } from "../replica/machine.ts";
-import type { RoundFacts } from "./entries.ts";
 import type { Operator } from "./operator.ts";
+import type { Readers } from "./readers.ts";
 import type { Stage } from "./stage.ts";
 import { MIXED, STATE } from "./writers.ts";
 
@@ -13,22 +14,26 @@ const DOWN_MS_MAX = 900;
 export class Ambush {
   readonly #stage: Stage;
   readonly #operator: Operator;
+  readonly #readers: Readers;
 
-  constructor(stage: Stage, operator: Operator) {
+  constructor(stage: Stage, operator: Operator, readers: Readers) {
     this.#stage = stage;
     this.#operator = operator;
+    this.#readers = readers;
   }
 
   start(): void {
     const stage = this.#stage;
-    const { ambushShare, cutShare, stragglers } = stage.mixture;
+    const { ambushShare, stragglers } = stage.mixture;
     stage.onEntry = (facts) => {
       if (facts.kind !== "begin" && facts.kind !== "switch") return;
-      if (!stage.chance(ambushShare)) return;
-      stage.world.after(stage.pick(0, stage.below(30)), () => this.#strike(facts));
+      if (!stage.isStormy) return;
+      const target = stage.ledger.partition(facts)?.topic === STATE.topic ? STATE : MIXED;
+      const soon = (action: () => void) => stage.world.after(stage.pick(0, stage.below(30)), action);
+      if (stage.chance(ambushShare)) soon(() => this.#strike(facts.kind, target));
+      if (facts.kind === "switch") soon(() => void this.#readers.readOnce(stage.anyServer, target));
     };
-    stage.cluster.isLost = (_, envelope) =>
-      stage.isStormy && isCatchUp(envelope) && stage.chance(cutShare) && this.#shorten(envelope);
+    stage.cluster.isLost = (_, envelope) => stage.isStormy && this.#cut(envelope);
     stage.every(stragglers, () => void this.leaveBehind(500 + stage.below(1_500)));
   }
 
@@ -44,18 +49,17 @@ export class Ambush {
     stage.world.note("left behind", straggler.machine.number);
     cluster.crash(straggler.machine, "kill");
     await stage.sleep(ms);
-    if (stage.chance(0.5)) await this.#operator.moveLogStart();
+    if (stage.isStormy && stage.chance(0.5)) await this.#operator.moveLogStart();
     await Promise.all(servers.map((each) => this.#operator.reclaim(each)));
     if (!stage.isStormy) return;
     for (const { machine } of servers) this.#kill(machine, 0);
   }
 
-  #strike(facts: RoundFacts): void {
+  #strike(kind: string, target: TopicPartition): void {
     const stage = this.#stage;
     const { cluster, world } = stage;
     const leader = cluster.leader();
     if (!stage.isStormy || leader === undefined) return;
-    const target = stage.ledger.partition(facts)?.topic === STATE.topic ? STATE : MIXED;
     const downMs = stage.below(DOWN_MS_MAX);
     const faults = {
       crash: () => this.#kill(leader, downMs),
@@ -75,7 +79,7 @@ export class Ambush {
     };
     const names = Object.keys(faults) as [keyof typeof faults];
     const name = stage.pick(...names, "erasure");
-    world.note(`${name} at ${facts.kind}`, leader.number);
+    world.note(`${name} at ${kind}`, leader.number);
     stage.count("faultsInRounds");
     faults[name]();
   }
@@ -86,21 +90,34 @@ export class Ambush {
     cluster.restartLater(machine, downMs);
   }
 
-  /** Delivers only the first entries, as if the message had reached its limit of bytes. */
-  #shorten(envelope: PeerMessage): boolean {
+  /** Returns whether it has sent a shorter message in place of this one. */
+  #cut(envelope: PeerMessage): boolean {
     const stage = this.#stage;
-    if (envelope.kind !== "raft" || envelope.message.kind !== "appendEntries") return false;
-    const { message } = envelope;
-    const entries = message.entries.slice(0, 1 + stage.below(message.entries.length));
-    const [from, to] = [envelope.from, envelope.to].map(
-      (id) => stage.cluster.machines.find(({ replicaId }) => replicaId === id)?.number ?? 0,
-    ) as [number, number];
-    stage.cluster.network.send(from, to, { ...envelope, message: { ...message, entries } });
+    const front = shortened(envelope, ({ length }) =>
+      length >= CATCH_UP_ENTRIES_MIN && stage.chance(stage.mixture.cutShare)
+        ? 1 + stage.below(length)
+        : -1,
+    );
+    if (front === undefined) return false;
+    const { machines, network } = stage.cluster;
+    const numberOf = (id: number): number =>
+      machines.find(({ replicaId }) => replicaId === id)?.number ?? 0;
+    network.send(numberOf(front.from), numberOf(front.to), front);
     return true;
   }
 }
 
-function isCatchUp(envelope: PeerMessage): boolean {
-  if (envelope.kind !== "raft" || envelope.message.kind !== "appendEntries") return false;
-  return envelope.message.entries.length >= CATCH_UP_ENTRIES_MIN;
+/**
+ * A message with only its first entries, as if it had reached its limit of bytes. Undefined for other kinds
+ * of messages, and if the count is negative.
+ */
+export function shortened(
+  envelope: PeerMessage,
+  countOf: (entries: readonly Entry[]) => number,
+): PeerMessage | undefined {
+  if (envelope.kind !== "raft" || envelope.message.kind !== "appendEntries") return undefined;
+  const { message } = envelope;
+  const count = countOf(message.entries);
+  if (count < 0) return undefined;
+  return { ...envelope, message: { ...message, entries: message.entries.slice(0, count) } };
 }

@@ -22,8 +22,6 @@ import type { EntryFacts, PartFacts, RecordFacts, RoundFacts } from "./entries.t
 
 /** `state` is compacted, `mixed` also has retention, and `former` is a `compact` topic of 0.2.0. */
 export const TOPICS = { state: "state", mixed: "mixed", former: "former" } as const;
-/** The largest difference between the clocks of two machines. */
-const SKEW_MS = 200;
 
 /** The settings of the compacted topics. */
 export interface Ages {
@@ -39,7 +37,7 @@ export interface Stored extends RecordFacts {
   /** The entries that erased it, and that switched to a copy without it. Infinity until then. */
   erasedIndex: number;
   droppedIndex: number;
-  /** No switch to a copy with this record was earlier than that. */
+  /** The time of the first switch to a copy with this record. */
   copiedAt: number;
 }
 
@@ -62,7 +60,6 @@ export interface Partition {
 interface Copy {
   readonly records: Map<number, RecordFacts>;
   end: number;
-  readonly begunAt: number;
 }
 
 export interface LedgerListener {
@@ -118,11 +115,7 @@ export class Ledger extends CommittedChain<EntryFacts> {
         break;
       case "begin":
         this.#count("rounds");
-        this.#copies.set(this.index, {
-          records: new Map(),
-          end: facts.offset,
-          begunAt: facts.appendedAt,
-        });
+        this.#copies.set(this.index, { records: new Map(), end: facts.offset });
         break;
       case "switch":
         this.#switch(facts);
@@ -208,19 +201,16 @@ export class Ledger extends CommittedChain<EntryFacts> {
     }
     /** By key: the last record that is not erased. */
     const latest = new Map<string | null, Stored>();
-    /** A round may have marked a record before its erasure, so that it still replaces older ones. */
-    const replaced = new Set<string | null>();
     for (const record of of.records.slice(of.lowestOffset, facts.offset).reverse()) {
       const { key } = record;
       const kept = copy.records.get(record.offset);
       const problem =
         kept === undefined
-          ? this.#drop(of, record, replaced.has(key), facts.appendedAt)
+          ? this.#drop(of, record, latest.has(key), facts.appendedAt)
           : problemOfKept(record, kept, latest.get(key));
       if (problem !== undefined) fail(problem[0], `${problem[1]} at ${record.offset}`);
-      if (kept !== undefined) record.copiedAt = Math.min(record.copiedAt, copy.begunAt);
+      if (kept !== undefined) record.copiedAt = Math.min(record.copiedAt, facts.appendedAt);
       if (record.state !== "committed" || key === null) continue;
-      if (record.erasedIndex > of.switchIndex) replaced.add(key);
       if (record.erasedIndex === Infinity && !latest.has(key)) latest.set(key, record);
     }
     this.#copies.delete(facts.copyId);
@@ -245,7 +235,7 @@ export class Ledger extends CommittedChain<EntryFacts> {
     }
     if (record.key === null || record.value !== null) return ["L3", "lacks the record"];
     this.#count("expiredTombstones");
-    const isExpired = nowMs - record.copiedAt + SKEW_MS >= this.#ages.deleteRetentionMs;
+    const isExpired = nowMs - record.copiedAt >= this.#ages.deleteRetentionMs;
     return isExpired ? undefined : ["L3", "lacks a tombstone that has not expired"];
   }
 

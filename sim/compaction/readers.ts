@@ -106,9 +106,10 @@ export class Readers {
     let isFirst = true;
     const take = (span: Span): void => {
       const toIndex = served.replica.committedIndex;
-      // Released clients skip the front of a batch only by counting, and only at the start of a stream.
-      const mayOverlap = isFirst && span.records.length === span.to - span.from;
-      if (span.to <= begun.position || (span.from < begun.position && !mayOverlap)) {
+      // The client of 0.2.0 returns all records of a batch, unless it is the first and ends there.
+      const mayRepeat = isFirst && span.to === begun.position + 1;
+      const repeats = span.records.some(({ offset }) => offset < begun.position);
+      if (span.to <= begun.position || (repeats && !mayRepeat)) {
         const what = `returns the offsets ${span.from} to ${span.to} at ${begun.position}`;
         stage.report("L1", `${who} ${what} of ${nameOf(begun.of)}`);
       }

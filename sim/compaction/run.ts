@@ -92,7 +92,7 @@ export class CompactionRun {
     for (let i = 0; i < stage.mixture.group.workers; i++) this.#workers.start();
     this.writers.start();
     this.operator.start();
-    new Ambush(stage, this.operator).start();
+    new Ambush(stage, this.operator, readers).start();
     const target = () => stage.pick(...TARGETS);
     stage.every(READS_PER_MINUTE, () => void readers.readOnce(stage.anyServer, target()));
     stage.every(STREAMS_PER_MINUTE, () => void readers.follow(stage.anyServer, target()));

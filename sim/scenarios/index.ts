@@ -8,6 +8,7 @@
 import type { Violation } from "../checkers/index.ts";
 
 import type * as archiveScripts from "../archive/scripts.ts";
+import type * as compactionScripts from "../compaction/scripts.ts";
 import type * as consumerScripts from "../consumers/scripts.ts";
 import type * as transactionScripts from "../transactions/scripts.ts";
 import type * as serverScripts from "./cluster/servers.ts";
@@ -157,6 +158,9 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "transaction-open-past-retention": async () => (await ofTransactions()).openPastRetention(),
   "transaction-vanished-producer": async () => (await ofTransactions()).vanishedProducer(),
   "transaction-stalled-producer": async () => (await ofTransactions()).stalledProducer(),
+  "compaction-emptied-originals": async () => (await ofCompaction()).emptiedOriginals(),
+  "compaction-fully-compacted": async () => (await ofCompaction()).fullyCompacted(),
+  "compaction-erased-in-former-copy": async () => (await ofCompaction()).erasedInFormerCopy(),
 };
 
 // Loaded on demand: most scenarios do not need whole servers.
@@ -176,6 +180,10 @@ function ofArchive(): Promise<typeof archiveScripts> {
 
 function ofTransactions(): Promise<typeof transactionScripts> {
   return import("../transactions/scripts.ts");
+}
+
+function ofCompaction(): Promise<typeof compactionScripts> {
+  return import("../compaction/scripts.ts");
 }
 
 /** Plays a scenario and returns its violations. */

@@ -1,0 +1,96 @@
+import type { Mistake } from "./bug.ts";
+
+/** Mistakes in compaction by key. */
+export const COMPACTION_BUGS: readonly Mistake[] = [
+  {
+    name: "switch-before-commit",
+    file: "src/log/topics/committed-topics.ts",
+    find: "if (changesTopicTable(entry)) this.#pending.push(entry);",
+    replace: `if (changesTopicTable(entry)) this.#pending.push(entry);
+    if (entry.type === ENTRY_TYPE.compaction && entry.payload[0] === 1) this.table.apply(entry);`,
+    why: "readers get a copy whose switch can still be truncated",
+  },
+  {
+    name: "switch-of-a-partial-copy",
+    file: "src/replica/compaction/copying.ts",
+    find: "if (this.#builder.count > 0) this.#close();",
+    replace: "",
+    why: "a copy has a gap in place of its last records",
+  },
+  {
+    name: "round-passes-stable-offset",
+    file: "src/replica/compaction/round.ts",
+    find: "this.#records = deps.log.partition(partition);",
+    replace: `const records = deps.log.partition(partition);
+    this.#plan = { ...plan, endOffset: partition.nextOffset };
+    const beyond = (offset) => offset >= plan.endOffset ? { isolation: "uncommitted" } : { limitOffset: plan.endOffset };
+    this.#records = { readFound: (offset, options) => records.readFound(offset, { ...options, ...beyond(offset) }) };`,
+    why: "a round copies the records of a transaction that is aborted before the switch",
+  },
+  {
+    name: "aborted-record-replaces",
+    file: "src/replica/compaction/sources.ts",
+    find: "maxBytes: pace.readBytes,",
+    replace: 'maxBytes: pace.readBytes, isolation: "uncommitted",',
+    why: "an aborted record replaces the committed value of its key",
+  },
+  {
+    name: "tombstone-aged-from-append",
+    file: "src/replica/compaction/compactor.ts",
+    find: 'state === "expired" ? (tombstones?.offset ?? 0) : 0',
+    replace:
+      "(await log.partition(partition).offsetAtTime(nowMs - rule.deleteRetentionMs)) ?? endOffset",
+    why: "a tombstone goes together with the old value, so a reader that has that value keeps it",
+  },
+  {
+    name: "pass-skips-a-share",
+    file: "src/replica/compaction/key-table.ts",
+    find: "this.#shareFrom = this.#shareTo;",
+    replace: "this.#shareFrom = this.#shareTo + ((HASHES - this.#shareTo) >>> 2);",
+    why: "some keys are in no pass, and keep their old values",
+  },
+  {
+    name: "copy-survives-erasure",
+    file: "src/log/topics/topic-table.ts",
+    find: "this.#cancelRoundOf(erasure);",
+    replace: "",
+    why: "a round switches to a copy with a record that was erased meanwhile",
+  },
+  {
+    name: "former-copy-keeps-erased",
+    file: "src/log/cleanup/erased-copies.ts",
+    find: "this.#table.withId(topicId) === undefined;",
+    replace: "this.#table.copyWithId(topicId) !== undefined;",
+    why: "the content of an erased record stays on the disk in a former copy",
+  },
+  {
+    name: "follower-raises-lowest",
+    file: "src/log/cleanup/reclaimable.ts",
+    find: ' && "compacted";',
+    replace: ";",
+    why: "a read from the start of a server that is behind a switch misses keys",
+  },
+  {
+    name: "compacted-topic-is-empty",
+    file: "src/replica/retention.ts",
+    find: "for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {",
+    replace: `const isEmpty = ({ settings, partitions }) => settings["delete.when.empty"] === "true" &&
+      partitions.every((each) => each.nextOffset > 0 && each.ownLowestOffset === each.nextOffset);
+    for (const { name, id } of [...this.#log.committedTopics.table.all].filter(isEmpty).map(({ name }) => ({ name }))) {`,
+    why: "`delete.when.empty` deletes a topic whose records are all in its copy",
+  },
+  {
+    name: "first-batch-not-cut",
+    file: "src/service/tails/cut.ts",
+    find: "await cut(first, offset)",
+    replace: "[first]",
+    why: "the client of 0.2.0 repeats records after a switch",
+  },
+  {
+    name: "old-topic-is-compacted",
+    file: "src/base/compaction/settings.ts",
+    find: 'if (!isEnabled(settings)) return { state: "disabled" };',
+    replace: "",
+    why: "an upgrade deletes records of topics that 0.2.0 has kept whole",
+  },
+];

@@ -1,0 +1,128 @@
+/** Failures of compaction that need a fixed order of events, or more time than a seed has. */
+import { LANE_LIMITS } from "../../src/dispatch/index.ts";
+import type { Violation } from "../checkers/index.ts";
+import { QUIET, World } from "../world/index.ts";
+import { shortened } from "./ambush.ts";
+import { TOPICS } from "./ledger.ts";
+import type { Mixture } from "./mixture.ts";
+import { CompactionRun } from "./run.ts";
+import type { Server } from "./server.ts";
+import { Stage } from "./stage.ts";
+import { STATE } from "./writers.ts";
+
+const CALM: Mixture = {
+  swarm: { ...QUIET, tickMs: 50 },
+  limits: { intervalMs: 100, recentMs: 0 },
+  lagMsMin: 0,
+  deleteRetentionMs: 0,
+  dirtyBytes: 1_000_000,
+  waitMs: 300,
+  batches: 0,
+  tombstoneShare: 0,
+  transactionals: 0,
+  group: { topic: TOPICS.state, order: "key", workers: 0 },
+  laneLimits: LANE_LIMITS,
+  erasures: 0,
+  removals: 0,
+  settingChanges: 0,
+  reclaims: 0,
+  ambushShare: 0,
+  cutShare: 0,
+  stragglers: 0,
+};
+const COMPACTION_ENTRY = 10;
+const RETENTION_PASS_MS = 10_000;
+
+type Script = () => Promise<readonly Violation[]>;
+
+/** Three servers. The only faults are those of the script. */
+class Lab extends CompactionRun {
+  constructor() {
+    super(new Stage(new World(1), 3, CALM));
+  }
+
+  get follower(): Server {
+    return this.stage.servers.find((server) => server !== this.stage.leader) as Server;
+  }
+
+  /** One batch for each key. A segment has room for a few. */
+  async write(...keys: readonly number[]): Promise<void> {
+    for (const key of keys) {
+      const done = await this.play.answer(this.writers.append(STATE, [this.writers.value(key, 600)]));
+      this.play.expect("X2", done === true, "an append of the script fails");
+    }
+  }
+
+  compacted(): Promise<void> {
+    const of = this.stage.ledger.named(STATE);
+    return this.play.until("a round ends", () => of.compactedTo === of.records.length);
+  }
+
+  /** Starts the straggler, and reads it while it has only the entries before the round. */
+  async catchUpInSteps(straggler: Server): Promise<void> {
+    const { stage, play } = this;
+    const { cluster } = stage;
+    let isHeld = false;
+    cluster.isLost = ({ to }, envelope) => {
+      if (to !== straggler.machine.replicaId) return false;
+      const front = shortened(envelope, (entries) =>
+        entries.findIndex(({ type }) => type === COMPACTION_ENTRY),
+      );
+      if (front === undefined) return false;
+      if (!isHeld) stage.world.after(1, () => cluster.hand(front));
+      return (isHeld = true);
+    };
+    // Then no server has the whole entries in memory.
+    for (const machine of cluster.machines) {
+      if (machine.isUp) cluster.crash(machine, "kill");
+      cluster.restart(machine);
+    }
+    await play.until("the straggler gets the first entries", () => isHeld);
+    await play.run(100);
+    const read = this.readers.readAll(straggler, STATE, 2_000);
+    void this.readers.follow(straggler, STATE);
+    await play.run(100);
+    cluster.isLost = undefined;
+    play.expect("L2", (await play.answer(read)) === true, "a read does not wait for the copy");
+  }
+}
+
+function script(play: (lab: Lab) => Promise<void>): Script {
+  return () => {
+    const lab = new Lab();
+    return lab.watch(async () => {
+      await play(lab);
+      await lab.readAll();
+    });
+  };
+}
+
+/** A server that is behind gets the originals without their records, and is read before the switch. */
+export const emptiedOriginals: Script = script(async (lab) => {
+  const { follower, stage, play } = lab;
+  stage.cluster.crash(follower.machine, "kill");
+  await lab.write(1, 2, 2, 2, 2, 2, 2, 2, 2, 2);
+  await lab.compacted();
+  for (const server of stage.servers) await play.answer(lab.operator.reclaim(server));
+  const saved = stage.leader?.machine.log?.reclaimStatus.reclaimedBytes ?? 0;
+  play.expect("X2", saved > 2_000, `rewriting has given back ${saved} bytes`);
+  await lab.catchUpInSteps(follower);
+});
+
+/** The topic is deleted when it is empty, and all its records are in the copy when retention looks. */
+export const fullyCompacted: Script = script(async (lab) => {
+  await lab.write(1, 2, 2);
+  await lab.compacted();
+  await lab.play.run(RETENTION_PASS_MS);
+});
+
+/** The erased record is in a copy that has been replaced, and in segments that are mostly in use. */
+export const erasedInFormerCopy: Script = script(async (lab) => {
+  await lab.write(1, 2, 2);
+  await lab.compacted();
+  await lab.write(1);
+  await lab.compacted();
+  await lab.play.answer(
+    lab.stage.atLeader(({ replica }) => replica.eraseRecords(STATE, { from: 0, to: 1 })),
+  );
+});
