@@ -50,6 +50,7 @@ export function drawMixture(random: Random): Mixture {
         lossChance: Math.min(network.lossChance, 0.01),
       },
       syncMsMean: Math.min(swarm.syncMsMean, pick(2, 20)),
+      readMs: Math.min(swarm.readMs, 0.4),
       damages: 2 * swarm.damages,
       fullDisks: 2 * swarm.fullDisks,
       membershipChanges: pick(0, 0, 15),
