@@ -114,7 +114,12 @@ export class Operator {
     if (erased.size === 0) return;
     stage.count("searchesOfFiles");
     const { medium } = machine.disk;
-    for (const name of medium.names(DIRECTORY)) {
+    // The log forgets erasures before its start, and deletes the segments there in steps.
+    const names = medium.names(DIRECTORY);
+    const firstIndexOf = (name: string): number => Number.parseInt(name, 10);
+    const startIndex = machine.log?.control.logStart.index ?? 0;
+    const front = Math.max(0, ...names.map(firstIndexOf).filter((first) => first <= startIndex));
+    for (const name of names.filter((each) => !(firstIndexOf(each) < front))) {
       const text = Buffer.from(medium.bytes(`${DIRECTORY}/${name}`)).toString("latin1");
       const found = text.match(VALUES)?.find((value) => erased.has(value));
       if (found === undefined) continue;
