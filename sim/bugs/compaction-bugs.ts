@@ -30,8 +30,8 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "aborted-record-replaces",
     file: "src/replica/compaction/sources.ts",
-    find: "maxBytes: pace.readBytes,",
-    replace: 'maxBytes: pace.readBytes, isolation: "uncommitted",',
+    find: "{ maxBytes, limitOffset: to }",
+    replace: '{ maxBytes, limitOffset: to, isolation: "uncommitted" }',
     why: "an aborted record replaces the committed value of its key",
   },
   {
@@ -59,8 +59,8 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "former-copy-keeps-erased",
     file: "src/log/cleanup/erased-copies.ts",
-    find: "this.#table.withId(topicId) === undefined;",
-    replace: "this.#table.copyWithId(topicId) !== undefined;",
+    find: "table.withId(id) === undefined",
+    replace: "table.copyWithId(id) !== undefined",
     why: "the content of an erased record stays on the disk in a former copy",
   },
   {

@@ -29,7 +29,8 @@ export class Ambush {
       if (facts.kind !== "begin" && facts.kind !== "switch") return;
       if (!stage.isStormy) return;
       const target = stage.ledger.partition(facts)?.topic === STATE.topic ? STATE : MIXED;
-      const soon = (action: () => void) => stage.world.after(stage.pick(0, stage.below(30)), action);
+      const soon = (action: () => void) =>
+        stage.world.after(stage.pick(0, stage.below(30)), action);
       if (stage.chance(ambushShare)) soon(() => this.#strike(facts.kind, target));
       if (facts.kind === "switch") soon(() => void this.#readers.readOnce(stage.anyServer, target));
     };

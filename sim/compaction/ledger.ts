@@ -250,7 +250,8 @@ type Problem = readonly [rule: string, what: string] | undefined;
 function problemOfKept(record: Stored, kept: RecordFacts, later: Stored | undefined): Problem {
   if (record.state !== "committed") return ["L1", `has a record that is ${record.state}`];
   if (record.droppedIndex < Infinity) return ["L5", "has a dropped record again"];
-  if (record.erasedIndex < Infinity) return isBlank(kept) ? undefined : ["L6", "has erased content"];
+  if (record.erasedIndex < Infinity)
+    return isBlank(kept) ? undefined : ["L6", "has erased content"];
   if (kept.content !== record.content) return ["L1", `has ${kept.content} for ${record.content}`];
   if (later === undefined) return undefined;
   if (later.droppedIndex < Infinity) return ["L2", "lets a deleted key return"];

@@ -13,6 +13,8 @@ export interface Mixture extends Ages {
   /** `max.compaction.lag.ms`, above the minimum. */
   readonly waitMs: number;
   readonly batches: number;
+  /** Batches for the topic that is not compacted. */
+  readonly ballast: number;
   readonly tombstoneShare: number;
   /** The number of writers with transactions. */
   readonly transactionals: number;
@@ -76,6 +78,7 @@ export function drawMixture(random: Random): Mixture {
     dirtyBytes: pick(600, 2_000),
     waitMs: pick(400, 1_000),
     batches: pick(400, 900),
+    ballast: pick(40, 40, 500),
     tombstoneShare: pick(0.05, 0.25),
     transactionals: pick(1, 1, 2),
     group: {
@@ -84,7 +87,7 @@ export function drawMixture(random: Random): Mixture {
       workers: pick(1, 1, 2),
     },
     laneLimits: pick<LaneLimits>(smallLanes, LANE_LIMITS),
-    erasures: pick(10, 40),
+    erasures: pick(20, 60),
     removals: pick(0, 20),
     settingChanges: pick(0, 0, 20),
     reclaims: pick(15, 60),

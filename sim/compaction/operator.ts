@@ -108,7 +108,8 @@ export class Operator {
     const erased = new Map<string | undefined, string>();
     for (const of of stage.ledger.partitions) {
       for (const { value, offset, erasedIndex } of of.records) {
-        if (erasedIndex <= index) erased.set(value?.match(VALUES)?.[0], `${offset} of ${nameOf(of)}`);
+        if (erasedIndex <= index)
+          erased.set(value?.match(VALUES)?.[0], `${offset} of ${nameOf(of)}`);
       }
     }
     if (erased.size === 0) return;

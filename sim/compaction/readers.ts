@@ -13,6 +13,8 @@ import { worldsError, type Stage } from "./stage.ts";
 
 const READ_BYTES = [1, 600, 64 * 1_024] as const;
 const SERVERS_OF_A_STREAM = 3;
+/** Long enough for a switch to pass a reader. */
+const PAUSE_MS_MAX = 1_200;
 const NEVER = new AbortController().signal;
 
 const RECORDS: RecordFormat = {
@@ -84,9 +86,10 @@ export class Readers {
       const server = hop === 0 ? first : stage.anyServer;
       const connection = new AbortController();
       const stream = (served: Served) => this.#stream(reader, server, served, connection.signal);
-      await stage.ask(server, stream, 1 + stage.below(stage.pick(30, 600)));
+      await stage.ask(server, stream, 1 + stage.below(stage.pick(30, 2 * PAUSE_MS_MAX)));
       connection.abort();
       this.#checkTable(reader);
+      await stage.sleep(stage.below(stage.pick(1, PAUSE_MS_MAX)));
     }
   }
 
@@ -117,13 +120,15 @@ export class Readers {
       this.#compare({ who, of: begun.of, fromIndex, toIndex }, begun.position, span);
       advance(reader, span);
     };
-    const isSlow = stage.chance(0.5);
+    // Each chunk of batches reaches the end of the copy or of the log.
+    const pauseMsMax = stage.pick(0, reader.format === BATCHES ? PAUSE_MS_MAX : 40);
     return new Promise((resolve) => {
       const sink: TailSink = {
         write: (chunk) => {
           for (const span of spansIn(chunk, reader.format, begun.position)) take(span);
-          if (isSlow) server.machine.process.clock.after(stage.below(40), () => stream.resume());
-          return !isSlow;
+          if (pauseMsMax === 0) return true;
+          server.machine.process.clock.after(stage.below(pauseMsMax), () => stream.resume());
+          return false;
         },
         skipped: (to) => {
           if (to > begun.position) take({ from: begun.position, to, records: [] });
@@ -254,7 +259,8 @@ async function open({ tails }: Served, target: TopicPartition): Promise<Partitio
 }
 
 function spansIn(chunk: Buffer, format: TableReader["format"], position: number): Span[] {
-  if (format === BATCHES) return splitBatches(decodeConsumeBatchResponse(chunk).batches).map(spanOf);
+  if (format === BATCHES)
+    return splitBatches(decodeConsumeBatchResponse(chunk).batches).map(spanOf);
   const record = JSON.parse(chunk.toString()) as RecordFacts;
   return [{ from: position, to: record.offset + 1, records: [record] }];
 }

@@ -18,6 +18,7 @@ const CALM: Mixture = {
   dirtyBytes: 1_000_000,
   waitMs: 300,
   batches: 0,
+  ballast: 0,
   tombstoneShare: 0,
   transactionals: 0,
   group: { topic: TOPICS.state, order: "key", workers: 0 },
@@ -48,7 +49,9 @@ class Lab extends CompactionRun {
   /** One batch for each key. A segment has room for a few. */
   async write(...keys: readonly number[]): Promise<void> {
     for (const key of keys) {
-      const done = await this.play.answer(this.writers.append(STATE, [this.writers.value(key, 600)]));
+      const done = await this.play.answer(
+        this.writers.append(STATE, [this.writers.value(key, 600)]),
+      );
       this.play.expect("X2", done === true, "an append of the script fails");
     }
   }
@@ -118,11 +121,17 @@ export const fullyCompacted: Script = script(async (lab) => {
 
 /** The erased record is in a copy that has been replaced, and in segments that are mostly in use. */
 export const erasedInFormerCopy: Script = script(async (lab) => {
-  await lab.write(1, 2, 2);
-  await lab.compacted();
-  await lab.write(1);
-  await lab.compacted();
-  await lab.play.answer(
-    lab.stage.atLeader(({ replica }) => replica.eraseRecords(STATE, { from: 0, to: 1 })),
+  const { play, writers } = lab;
+  const addBallast = async (): Promise<void> => {
+    for (let i = 0; i < 2; i++) await play.answer(writers.addBallast());
+  };
+  for (let round = 0; round < 2; round++) {
+    await play.answer(writers.append(STATE, [writers.value(1), writers.value(1)]));
+    await addBallast();
+    await lab.compacted();
+    await addBallast();
+  }
+  await play.answer(
+    lab.stage.atLeader(({ replica }) => replica.eraseRecords(STATE, { from: 1, to: 2 })),
   );
 });

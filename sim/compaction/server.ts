@@ -79,10 +79,13 @@ export class Server implements Companion {
       this.#calls.add(end);
       this.machine.run(() => {
         const { served } = this;
-        (async () => (served ? work(served) : Promise.reject(connectionEnded())))().then((value) => {
-          this.#calls.delete(end);
-          resolve(value);
-        }, end);
+        (async () => (served ? work(served) : Promise.reject(connectionEnded())))().then(
+          (value) => {
+            this.#calls.delete(end);
+            resolve(value);
+          },
+          end,
+        );
       }, true);
     });
   }

@@ -1,7 +1,8 @@
-import { below, chance, ProglogError, type Observer, type Random } from "../../src/base/index.ts";
+import { below, chance, ProglogError, type Fields, type Random } from "../../src/base/index.ts";
 import type { PeerMessage } from "../../src/replica/index.ts";
 import type { Report } from "../checkers/index.ts";
 import { ReplicaCluster } from "../replica/cluster.ts";
+import type { ReplicaMachine } from "../replica/machine.ts";
 import type { World } from "../world/index.ts";
 import { factsOf, type EntryFacts } from "./entries.ts";
 import { Ledger } from "./ledger.ts";
@@ -9,6 +10,8 @@ import type { Mixture } from "./mixture.ts";
 import { Server, type Served } from "./server.ts";
 
 const CALL_TIMEOUT_MS = 600;
+/** A disk is full or fails, or a limit is reached. */
+const STOP_CODES: readonly string[] = ["RESOURCE_EXHAUSTED", "STORAGE_FAILED"];
 
 /** What the parts of a run share: the servers, and the ledger that follows their log. */
 export class Stage {
@@ -31,7 +34,7 @@ export class Stage {
     this.#random = world.random("compaction");
     this.cluster = new ReplicaCluster(world, replicas, mixture.swarm, (machine) => {
       const server = new Server(machine, mixture);
-      machine.logged = this.#logged;
+      machine.logged = (_, event, fields) => this.#logged(machine, event, fields ?? {});
       this.servers.push(server);
       return server;
     });
@@ -122,10 +125,15 @@ export class Stage {
     }
   }
 
-  readonly #logged: Observer["log"] = (_level, event, fields) => {
-    if (event === "compaction.stopped") this.count("stoppedRounds");
-    if (Number(fields?.["passes"]) > 1) this.count("switchesAfterSeveralPasses");
-  };
+  /** The compactor only logs its errors, so that they do not end the server. */
+  #logged({ name, wasDamaged }: ReplicaMachine, event: string, fields: Fields): void {
+    if (Number(fields["passes"]) > 1) this.count("switchesAfterSeveralPasses");
+    if (event !== "compaction.stopped") return;
+    this.count("stoppedRounds");
+    const code = String(fields["code"]);
+    if (STOP_CODES.includes(code) || (wasDamaged && code === "DATA_LOSS")) return;
+    this.report("L7", `a round of ${name} stops with ${code}: ${String(fields["reason"])}`);
+  }
 }
 
 /** Throws anything but an error that a client must expect. */

@@ -3,9 +3,10 @@ import type { ProducerIdentity, RecordInput, TopicPartition } from "../../src/ba
 import { TOPICS } from "./ledger.ts";
 import type { Stage } from "./stage.ts";
 
-export const KEYS = 20;
+const KEYS = 20;
 const BATCH_RECORDS_MAX = 6;
 const PADDING_BYTES_MAX = 120;
+const BALLAST_BYTES = 1_500;
 const TRANSACTION_TIMEOUT_MS = 1_200;
 const BACKOFF_MS = 60;
 
@@ -27,9 +28,9 @@ export class Writers {
 
   start(): void {
     const stage = this.#stage;
-    const { batches, transactionals } = stage.mixture;
+    const { batches, ballast, transactionals } = stage.mixture;
     stage.every(batches, () => void this.append(stage.pick(...TARGETS), this.#draw()));
-    stage.every(batches / 15, () => void this.append(FORMER, this.#draw(2)));
+    stage.every(ballast, () => void this.addBallast());
     for (let i = 0; i < transactionals; i++) void this.#transact(`writer-${i}`);
   }
 
@@ -37,6 +38,11 @@ export class Writers {
   value(key: number | null, bytes = 0): RecordInput {
     const value = Buffer.from(`<v${++this.#values}>`.padEnd(bytes, "."));
     return { key: key === null ? null : Buffer.from(`k${key}`), value };
+  }
+
+  /** Records that stay, so that the segments around them are not worth a rewrite. */
+  addBallast(): Promise<boolean> {
+    return this.append(FORMER, [this.value(0, BALLAST_BYTES), this.value(0)]);
   }
 
   tombstone(key: number): RecordInput {
@@ -95,10 +101,10 @@ export class Writers {
   }
 
   /** Low keys are frequent, so that high ones pass through several copies. */
-  #draw(keys = KEYS): RecordInput[] {
+  #draw(): RecordInput[] {
     const stage = this.#stage;
     return Array.from({ length: 1 + stage.below(BATCH_RECORDS_MAX) }, () => {
-      const key = stage.below(stage.chance(0.5) ? keys : Math.ceil(keys / 5));
+      const key = stage.below(stage.chance(0.5) ? KEYS : KEYS / 5);
       if (stage.chance(stage.mixture.tombstoneShare)) return this.tombstone(key);
       const record = this.value(stage.chance(0.02) ? null : key, stage.below(PADDING_BYTES_MAX));
       if (stage.chance(0.8)) return record;

@@ -25,9 +25,10 @@ export class ContentDigests {
   readonly #known = new Map<string, { readonly whole: number; readonly rest: number }>();
 
   of({ index, term, type, payload }: Entry): number {
-    const parts =
-      type === RECORDS ? [{ batch: payload, formerBytes: 0 }] : partsOf(type, payload);
-    const isWhole = parts.every(({ batch }) => batch.length > BATCH_HEAD_BYTES && !hasErased(batch));
+    const parts = type === RECORDS ? [{ batch: payload, formerBytes: 0 }] : partsOf(type, payload);
+    const isWhole = parts.every(
+      ({ batch }) => batch.length > BATCH_HEAD_BYTES && !hasErased(batch),
+    );
     const whole = crc32(payload);
     const key = `${index}/${term}`;
     const rest = parts.reduce(
