@@ -23,9 +23,9 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
     find: "this.#records = deps.log.partition(partition);",
     replace: `const records = deps.log.partition(partition);
     this.#plan = { ...plan, endOffset: partition.nextOffset };
-    const beyond = (offset) => offset >= plan.endOffset ? { isolation: "uncommitted" } : { limitOffset: plan.endOffset };
-    this.#records = { readFound: (offset, options) => records.readFound(offset, { ...options, ...beyond(offset) }) };`,
-    why: "a round copies the records of a transaction that is aborted before the switch",
+    const beyond = (offset, { limitOffset }) => offset >= plan.endOffset ? { isolation: "uncommitted" } : { limitOffset: Math.min(limitOffset, plan.endOffset) };
+    this.#records = { readFound: (offset, options) => records.readFound(offset, { ...options, ...beyond(offset, options) }) };`,
+    why: "a round copies the records of an open transaction",
   },
   {
     name: "aborted-record-replaces",

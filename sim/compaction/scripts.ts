@@ -56,6 +56,12 @@ class Lab extends CompactionRun {
     }
   }
 
+  erase(from: number): Promise<unknown> {
+    return this.stage.atLeader(({ replica }) =>
+      replica.eraseRecords(STATE, { from, to: from + 1 }),
+    );
+  }
+
   compacted(): Promise<void> {
     const of = this.stage.ledger.named(STATE);
     return this.play.until("a round ends", () => of.compactedTo === of.records.length);
@@ -131,7 +137,19 @@ export const erasedInFormerCopy: Script = script(async (lab) => {
     await lab.compacted();
     await addBallast();
   }
-  await play.answer(
-    lab.stage.atLeader(({ replica }) => replica.eraseRecords(STATE, { from: 1, to: 2 })),
-  );
+  await play.answer(lab.erase(1));
+});
+
+/** A record is erased between its copying and the switch. */
+export const erasedDuringRound: Script = script(async (lab) => {
+  const { stage } = lab;
+  await lab.write(1, 1);
+  stage.onEntry = ({ kind }) => {
+    if (kind !== "append") return;
+    stage.onEntry = undefined;
+    stage.world.after(0, () => void lab.erase(1));
+  };
+  await lab.compacted();
+  const [older] = stage.ledger.named(STATE).records;
+  lab.play.expect("X2", older?.droppedIndex === Infinity, "the erasure comes after the switch");
 });

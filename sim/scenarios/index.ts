@@ -161,6 +161,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "compaction-emptied-originals": async () => (await ofCompaction()).emptiedOriginals(),
   "compaction-fully-compacted": async () => (await ofCompaction()).fullyCompacted(),
   "compaction-erased-in-former-copy": async () => (await ofCompaction()).erasedInFormerCopy(),
+  "compaction-erased-during-round": async () => (await ofCompaction()).erasedDuringRound(),
 };
 
 // Loaded on demand: most scenarios do not need whole servers.
