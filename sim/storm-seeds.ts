@@ -10,7 +10,7 @@ export const MINUTES: Readonly<Record<Subject, number>> = {
   consumers: 0.2,
   archive: 0.1,
   transactions: 0.07,
-  compaction: 0.07,
+  compaction: 0.04,
 };
 
 /**

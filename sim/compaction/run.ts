@@ -2,7 +2,6 @@
  * The subject `compaction`: replicas whose compactor has small limits, with writers, transactions, erasures,
  * streams and a group of consumers. `ledger.ts` lists the rules.
  */
-import { loadCompaction } from "../../src/replica/index.ts";
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { Ambush } from "./ambush.ts";
@@ -66,8 +65,6 @@ export class CompactionRun {
     const { violations } = this.play;
     const restore = collectRejections((error) => violations.push(violationOf(error)));
     try {
-      // Otherwise the first round would wait for a real disk.
-      await loadCompaction();
       await this.repeat("the topics are created", () =>
         this.stage.atLeader((served) => this.operator.createTopics(served)),
       );
