@@ -106,17 +106,14 @@ export class Readers {
     const begun = this.#begin(reader, server, served, tails);
     const who = `a stream of ${reader.format.kind} of ${server.machine.name}`;
     const fromIndex = served.replica.committedIndex;
-    let isFirst = true;
     const take = (span: Span): void => {
       const toIndex = served.replica.committedIndex;
-      // The client of 0.2.0 returns all records of a batch, unless it is the first and ends there.
-      const mayRepeat = isFirst && span.to === begun.position + 1;
+      // The client of 0.2.0 would return them again.
       const repeats = span.records.some(({ offset }) => offset < begun.position);
-      if (span.to <= begun.position || (repeats && !mayRepeat)) {
+      if (span.to <= begun.position || repeats) {
         const what = `returns the offsets ${span.from} to ${span.to} at ${begun.position}`;
         stage.report("L1", `${who} ${what} of ${nameOf(begun.of)}`);
       }
-      isFirst = false;
       this.#compare({ who, of: begun.of, fromIndex, toIndex }, begun.position, span);
       advance(reader, span);
     };
