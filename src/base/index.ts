@@ -102,6 +102,7 @@ export type * from "./server-status.ts";
 export * from "./servers.ts";
 export { largestShare, Shares } from "./shares.ts";
 export { checkTablePartition, openTable } from "./table/table.ts";
+export { topicEndsOf } from "./table/topic-ends.ts";
 export type * from "./table/types.ts";
 export { TableUsage } from "./table-usage.ts";
 export * from "./input/text.ts";

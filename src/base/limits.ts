@@ -223,7 +223,7 @@ export const tableRowBytes = 700;
 /** The interval in which a table checks that it is complete. After a failure, it is the shorter one. */
 export const tableCheckMsMin = 1_000;
 export const tableCheckMsMax = 60_000;
-/** How often a table begins to load while retention overtakes it. */
+/** How often a table begins to read while retention or compaction overtakes it. */
 export const tableLoadAttemptsMax = 3;
 
 /** Pairs of a group and a topic in each of their gauges. Others have a smaller value. */

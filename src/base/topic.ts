@@ -127,6 +127,14 @@ export function recordsIn({ lowest, next, compaction }: PartitionInfo): number {
   return compaction?.records ?? next - lowest;
 }
 
+/**
+ * The end of the last round; 0 without one. A read that has ended before it can lack keys, whose records
+ * were replaced by later ones.
+ */
+export function compactedEndOf({ compaction }: PartitionInfo): number {
+  return compaction?.lastRound === undefined ? 0 : compaction.waitingFrom;
+}
+
 export interface PartitionCompaction {
   /** The records that the partition has now, in part by an estimate. */
   readonly records: number;

@@ -13,8 +13,8 @@ import {
   type Table,
   type TableOptions,
   type TableSource,
-  tombstoneMsOf,
   type TopicEnds,
+  topicEndsOf,
 } from "../base/index.ts";
 import { openConsumer } from "./consumer.ts";
 import { bodyOf, type Endpoint, type SignalOptions, warn } from "./endpoint.ts";
@@ -31,6 +31,12 @@ import { type StreamOptions, streamOf } from "./record-stream.ts";
 import { Retries } from "./retries.ts";
 import { search, type SearchPages } from "./search.ts";
 import { describeTopic } from "./topic-admin.ts";
+
+/** What a table needs of a read, beyond the options of programs. */
+interface Demands {
+  readonly isLinearizable?: boolean;
+  readonly topicEpoch?: number | undefined;
+}
 
 /** Where a record was appended. */
 export interface PartitionAnswer {
@@ -118,20 +124,20 @@ export class WholeTopic {
       clock: systemClock,
       warn,
       ends: (signal) => this.#ends(signal),
-      records: (from, follow, signal) => this.#read({ from, follow, signal }, [], !follow),
+      records: (range, topicEpoch) =>
+        this.#read(range, [], { isLinearizable: !range.follow, topicEpoch }),
     };
     return openTable(source, options);
   }
 
   async #ends(signal: AbortSignal): Promise<TopicEnds> {
     const [{ partitions, topicEpoch }, topic] = await Promise.all([
-      this.#offsets({ signal }, true),
+      this.#offsets({ signal }, { isLinearizable: true }),
       this.#name === DEFAULT_TOPIC
         ? undefined
         : describeTopic(this.#endpoint, this.#name, { signal }),
     ]);
-    const ends = partitions.map(({ next }) => next);
-    return { ends, topicEpoch, tombstoneMs: tombstoneMsOf(topic) };
+    return topicEndsOf(partitions, topicEpoch, topic);
   }
 
   /** Like `HttpLog.search`. The partitions are merged by the times of their records. */
@@ -160,15 +166,16 @@ export class WholeTopic {
   async *#read(
     options: TopicRecordsOptions,
     position: number[],
-    isLinearizable = false,
+    demands: Demands = {},
   ): AsyncGenerator<ReadRecord, void, undefined> {
     const { follow = false, signal, limit = Infinity } = options;
-    const epoch = await this.#resolve(options, position, isLinearizable);
+    const epoch = await this.#resolve(options, position, demands);
     const retries = new Retries(
       follow ? limits.followRetryAttemptsMax : this.#endpoint.attemptsMax,
     );
     // A stream that ends must not end early because it reaches a server that is behind.
-    let mustBeFresh = isLinearizable || (!follow && this.#endpoint.hasAppendedTo(this.#name));
+    let mustBeFresh =
+      demands.isLinearizable === true || (!follow && this.#endpoint.hasAppendedTo(this.#name));
     for (let left = limit; left > 0; mustBeFresh = !follow) {
       const beganMs = performance.now();
       const path =
@@ -211,7 +218,7 @@ export class WholeTopic {
   async #resolve(
     { from = "start", signal }: TopicRecordsOptions,
     position: number[],
-    isLinearizable: boolean,
+    demands: Demands,
   ): Promise<string> {
     const isList =
       Array.isArray(from) && from.every((one) => Number.isSafeInteger(one) && one >= 0);
@@ -220,13 +227,13 @@ export class WholeTopic {
       throw new ProglogError("INVALID_ARGUMENT", message);
     }
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
-    const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal }, isLinearizable);
+    const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal }, demands);
     if (isList) position.push(...(from as readonly number[]));
     for (const { lowest, next, stable = next, atTimestamp } of partitions.slice(position.length)) {
       if (isList || from === "start") position.push(lowest);
       else position.push(from === "end" ? stable : (atTimestamp ?? next));
     }
-    return topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`;
+    return epochParameter(topicEpoch);
   }
 
   #recordOf(json: unknown): ReadRecord {
@@ -239,14 +246,14 @@ export class WholeTopic {
 
   #offsets(
     { timestampMs, signal }: OffsetsOptions,
-    isLinearizable = false,
+    { isLinearizable = false, topicEpoch: askedEpoch = 0 }: Demands = {},
   ): Promise<{ readonly partitions: Offsets[]; readonly topicEpoch: number }> {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
     // The server may be behind the page's own appends.
     const fresh =
       isLinearizable || this.#endpoint.hasAppendedTo(this.#name) ? "&linearizable=true" : "";
     return this.#endpoint.get(
-      `/v1/offsets?${this.#query}${time}${fresh}`,
+      `/v1/offsets?${this.#query}${epochParameter(askedEpoch)}${time}${fresh}`,
       signal,
       async (answer) => {
         const { partitions, topic_epoch: topicEpoch = 0 } = await bodyOf(answer);
@@ -258,4 +265,9 @@ export class WholeTopic {
       },
     );
   }
+}
+
+/** `default` has no epoch, which is 0 here. */
+function epochParameter(topicEpoch: number): string {
+  return topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`;
 }

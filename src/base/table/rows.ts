@@ -33,6 +33,7 @@ export class Rows<Value> {
   readonly #topic: string;
   readonly #bytesMax: number;
   #bytes = 0;
+  #starts: readonly number[] = [];
 
   constructor(topic: string, bytesMax: number) {
     this.#topic = topic;
@@ -69,6 +70,21 @@ export class Rows<Value> {
     }
     this.byKey.set(key, { value, partition, offset, timestampMs, bytes });
     return true;
+  }
+
+  /** Deletes the rows whose records are below the start of their partition, and returns them. */
+  deleteBelow(starts: readonly number[]): [string, Row<Value>][] {
+    const hasMoved = starts.some((start, partition) => start > (this.#starts[partition] ?? 0));
+    this.#starts = starts;
+    if (!hasMoved) return [];
+    const deleted: [string, Row<Value>][] = [];
+    for (const [key, row] of this.byKey) {
+      if (row.offset >= (starts[row.partition] ?? 0)) continue;
+      this.byKey.delete(key);
+      this.#bytes -= row.bytes;
+      deleted.push([key, row]);
+    }
+    return deleted;
   }
 }
 

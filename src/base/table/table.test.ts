@@ -6,7 +6,14 @@ import type { Clock } from "../clock.ts";
 import { ProglogError } from "../errors.ts";
 import * as limits from "../limits.ts";
 import { openTable } from "./table.ts";
-import type { SourceRecord, Table, TableOptions, TableSource, TopicEnds } from "./types.ts";
+import type {
+  SourceRange,
+  SourceRecord,
+  Table,
+  TableOptions,
+  TableSource,
+  TopicEnds,
+} from "./types.ts";
 
 const TOMBSTONE_MS = 100_000;
 
@@ -15,7 +22,10 @@ class MemoryTopic implements TableSource {
   stored: SourceRecord[] = [];
   readonly next = [0, 0];
   lowest = 0;
+  compactedTo = 0;
   topicEpoch = 1;
+  /** Called once, when the next stream begins. */
+  beforeRead: (() => void) | undefined;
   /** Streams that follow get nothing, and no error. */
   isStalled = false;
   failure: ProglogError | undefined;
@@ -64,19 +74,31 @@ class MemoryTopic implements TableSource {
 
   ends(): Promise<TopicEnds> {
     if (this.failure) return Promise.reject(this.failure);
-    const { topicEpoch } = this;
-    return Promise.resolve({ ends: [...this.next], topicEpoch, tombstoneMs: TOMBSTONE_MS });
+    return Promise.resolve({
+      starts: [this.lowest, 0],
+      ends: [...this.next],
+      compactedTo: [this.compactedTo, 0],
+      topicEpoch: this.topicEpoch,
+      tombstoneMs: TOMBSTONE_MS,
+    });
   }
 
-  async *records(from: readonly number[], follow: boolean, signal: AbortSignal) {
+  async *records({ from, follow, signal }: SourceRange, topicEpoch: number | undefined) {
+    const ends = follow ? [] : [...this.next];
+    this.beforeRead?.();
+    this.beforeRead = undefined;
     if (from.length === 0) this.readsFromStart += 1;
     const position = [from[0] ?? this.lowest, from[1] ?? 0];
     signal.addEventListener("abort", () => this.wake());
     for (;;) {
       signal.throwIfAborted();
       if (this.failure) throw this.failure;
+      if (topicEpoch !== this.topicEpoch) throw new ProglogError("UNKNOWN_LOG", "");
       if ((position[0] as number) < this.lowest) throw new ProglogError("OFFSET_OUT_OF_RANGE", "");
-      const record = this.stored.find((each) => each.offset >= (position[each.partition] ?? 0));
+      const record = this.stored.find(
+        ({ partition, offset }) =>
+          offset >= (position[partition] ?? 0) && offset < (ends[partition] ?? Infinity),
+      );
       if (record !== undefined && !(follow && this.isStalled)) {
         position[record.partition] = record.offset + 1;
         yield record;
@@ -201,6 +223,55 @@ test("a table does not continue in another topic of the same name", async (t) =>
   topic.topicEpoch += 1;
   await assert.rejects(table.sync(), { code: "UNKNOWN_LOG" });
   assert.throws(() => table.size, { code: "UNKNOWN_LOG" });
+});
+
+test("a stream of a table does not begin in another topic of the same name", async (t) => {
+  const topic = new MemoryTopic();
+  topic.beforeRead = () => {
+    topic.topicEpoch += 1;
+    topic.put("foreign", "1");
+  };
+  const { table } = await open(t, topic);
+  await nextTurn();
+  assert.throws(() => table.get("foreign"), { code: "UNKNOWN_LOG" });
+});
+
+test("a table has a key that a round replaces beyond the end of its read", async (t) => {
+  const topic = new MemoryTopic();
+  topic.isStalled = true;
+  topic.put("a", "1");
+  topic.beforeRead = () => {
+    topic.forget("a");
+    topic.put("a", "2");
+    topic.compactedTo = 2;
+  };
+  const { table } = await open(t, topic);
+  assert.deepEqual([...table], [["a", "2"]]);
+});
+
+test("a table deletes the keys that retention has removed, as a new one lacks them", async (t) => {
+  const topic = new MemoryTopic();
+  for (const key of "aba") topic.put(key, "1");
+  topic.put("c", "1", 1);
+  const bytesMax = 3 * limits.tableRowBytes + 10;
+  const { table, changes } = await open(t, topic, { bytesMax });
+  topic.lowest = 2;
+  await table.sync();
+  topic.put("d", "1");
+  await table.sync();
+  assert.deepEqual(changes, ["b 1 undefined", "d undefined 1"]);
+});
+
+test("a table loads again if the log is restored to a time since its last check", async (t) => {
+  const topic = new MemoryTopic();
+  topic.put("a", "1");
+  const { table } = await open(t, topic);
+  topic.put("lost", "1");
+  await nextTurn();
+  topic.forget("lost");
+  topic.next[0] = 1;
+  await table.sync();
+  assert.deepEqual([...table.keys()], ["a"]);
 });
 
 test("unusable records and failing listeners are reported, and stop nothing", async (t) => {

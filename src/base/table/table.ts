@@ -8,6 +8,8 @@
  * A tombstone that the last check has not covered was appended after that check began, and stays for
  * `delete.retention.ms`. If half of that time passes before the next check succeeds, the table reads
  * everything again.
+ *
+ * A check also deletes the keys whose last record retention has removed, because a new table lacks them.
  */
 import { keepAlive } from "../consumer/ports.ts";
 import { describeError } from "../consumer/problems.ts";
@@ -68,7 +70,8 @@ function checkOptions(options: Options<unknown>): void {
     throw invalid(`bytesMax must be a number above 0, not ${String(bytesMax)}`);
   }
   for (const name of ["decode", "onError"] as const) {
-    if (typeof (options[name] ?? invalid) !== "function")
+    const given: unknown = options[name] ?? undefined;
+    if (given !== undefined && typeof given !== "function")
       throw invalid(`${name} must be a function`);
   }
 }
@@ -93,6 +96,8 @@ class TopicTable<Value> implements Table<Value> {
   #rows: Rows<Value>;
   /** The last one that succeeded. */
   #checked: Check | undefined;
+  /** That of the first answer. All reads name it, so that they fail in a later topic with the name. */
+  #topicEpoch: number | undefined;
   #mustLoad = true;
   #failure: ProglogError | undefined;
   /** The check that has not begun yet. Calls of `sync` share it. */
@@ -203,47 +208,67 @@ class TopicTable<Value> implements Table<Value> {
     const { signal } = this.#stop;
     signal.throwIfAborted();
     const began = this.#now();
-    const topic = await this.#source.ends(signal);
-    const last = this.#checked;
-    if (last !== undefined && last.topicEpoch !== topic.topicEpoch) {
-      const message = `the topic "${this.#source.topic}" was deleted, and another one has its name now`;
-      throw new ProglogError("UNKNOWN_LOG", message);
-    }
-    const isOutdated = (): boolean =>
-      this.#mustLoad || (last !== undefined && this.#misses(last, topic));
-    if (!isOutdated()) this.#mustLoad = !(await this.#readTo(topic.ends, this.#rows));
+    const applied = [...this.#rows.position];
+    const topic = await this.#ends();
+    // The log was restored from an older copy.
+    if (applied.some((next, partition) => next > (topic.ends[partition] ?? 0)))
+      this.#mustLoad = true;
+    const isOutdated = (): boolean => this.#mustLoad || this.#mayMissTombstones(topic);
+    if (!isOutdated()) this.#mustLoad = !(await this.#readTo(topic, this.#rows));
     if (isOutdated()) await this.#load(topic);
     signal.throwIfAborted();
+    for (const [key, { value }] of this.#rows.deleteBelow(topic.starts)) {
+      this.#changed(key, undefined, value);
+    }
+    // A listener can have closed the table.
+    if (this.#hasEnded) return;
     this.#checked = { began, ...topic };
     this.#follower ??= this.#follow();
     const { tableCheckMsMin, tableCheckMsMax } = limits;
     this.#checkAfter(Math.max(tableCheckMsMin, Math.min(topic.tombstoneMs / 4, tableCheckMsMax)));
   }
 
-  /** Whether reading on from the last check could give another table than reading from the start. */
-  #misses(last: Check, { ends, tombstoneMs }: TopicEnds): boolean {
-    const growths = ends.map((end, partition) => end - (last.ends[partition] ?? 0));
-    // The log was restored from an older copy.
-    if (growths.some((growth) => growth < 0)) return true;
-    const isLate = this.#msSince(last.began) > Math.min(tombstoneMs, last.tombstoneMs) / 2;
-    return isLate && growths.some((growth) => growth > 0);
+  async #ends(): Promise<TopicEnds> {
+    const topic = await this.#source.ends(this.#stop.signal);
+    this.#topicEpoch ??= topic.topicEpoch;
+    if (topic.topicEpoch === this.#topicEpoch) return topic;
+    const message = `the topic "${this.#source.topic}" was deleted, and another one has its name now`;
+    throw new ProglogError("UNKNOWN_LOG", message);
   }
 
-  /** Returns false if retention has removed records that `rows` lacks. */
-  async #readTo(ends: readonly number[], rows: Rows<Value>): Promise<boolean> {
-    try {
-      const isBehind = ends.some((end, partition) => !rows.covers(partition, end - 1));
-      if (isBehind) await this.#read(rows, false, this.#stop.signal);
-    } catch (error) {
-      if (ProglogError.from(error).code === "OFFSET_OUT_OF_RANGE") return false;
-      throw error;
+  #mayMissTombstones({ ends, tombstoneMs }: TopicEnds): boolean {
+    const last = this.#checked;
+    if (last === undefined) return false;
+    const isLate = this.#msSince(last.began) > Math.min(tombstoneMs, last.tombstoneMs) / 2;
+    return isLate && ends.some((end, partition) => end > (last.ends[partition] ?? 0));
+  }
+
+  /** Returns false if records that `rows` lacks were removed before it could read them. */
+  async #readTo(topic: TopicEnds, rows: Rows<Value>): Promise<boolean> {
+    const lacks = (ends: readonly number[]): boolean =>
+      ends.some((end, partition) => !rows.covers(partition, end - 1));
+    let { ends } = topic;
+    for (let attempt = 0; attempt < limits.tableLoadAttemptsMax; attempt++) {
+      const isBehind = lacks(ends);
+      try {
+        if (isBehind) await this.#read(rows, false, this.#stop.signal);
+      } catch (error) {
+        if (ProglogError.from(error).code === "OFFSET_OUT_OF_RANGE") return false;
+        throw error;
+      }
+      for (const [partition, end] of ends.entries()) rows.advance(partition, end);
+      if (!isBehind || topic.tombstoneMs === Infinity) return true;
+      // During the read, a round may have replaced records by ones beyond its end.
+      const later = await this.#ends();
+      if (!lacks(later.compactedTo)) return true;
+      ({ ends } = later);
     }
-    for (const [partition, end] of ends.entries()) rows.advance(partition, end);
-    return true;
+    return false;
   }
 
   /** Until the new rows are complete, the table answers from the former ones. */
-  async #load({ ends, tombstoneMs }: TopicEnds): Promise<void> {
+  async #load(topic: TopicEnds): Promise<void> {
+    const { tombstoneMs } = topic;
     this.#mustLoad = true;
     // Otherwise it could get ahead of the new rows, and values would go back.
     this.#follower?.stop.abort();
@@ -251,7 +276,7 @@ class TopicTable<Value> implements Table<Value> {
     for (let attempt = 0; attempt < limits.tableLoadAttemptsMax; attempt++) {
       const began = this.#now();
       const rows = this.#newRows();
-      if (!(await this.#readTo(ends, rows))) continue;
+      if (!(await this.#readTo(topic, rows))) continue;
       this.#mustLoad = false;
       this.#replaceRows(rows);
       if (this.#msSince(began) <= tombstoneMs) return;
@@ -259,7 +284,7 @@ class TopicTable<Value> implements Table<Value> {
       this.#report(new ProglogError("CONFIGURATION", message));
       return;
     }
-    const message = `retention removes the records of "${this.#source.topic}" faster than the table reads them`;
+    const message = `the records of "${this.#source.topic}" are removed faster than the table reads them`;
     throw new ProglogError("UNAVAILABLE", message);
   }
 
@@ -287,7 +312,8 @@ class TopicTable<Value> implements Table<Value> {
   }
 
   async #read(rows: Rows<Value>, follow: boolean, signal: AbortSignal): Promise<void> {
-    for await (const record of this.#source.records([...rows.position], follow, signal)) {
+    const range = { from: [...rows.position], follow, signal };
+    for await (const record of this.#source.records(range, this.#topicEpoch)) {
       const { partition, offset } = record;
       if (rows.covers(partition, offset)) continue;
       const decoded = this.#decode(record);

@@ -71,12 +71,24 @@ export interface SourceRecord extends Omit<TableRecord, "key" | "value" | keyof 
 }
 
 export interface TopicEnds {
+  /** The lowest offset of each partition. */
+  readonly starts: readonly number[];
   /** The next offset of each partition, linearizable. */
   readonly ends: readonly number[];
+  /** The end of the last round in each partition. */
+  readonly compactedTo: readonly number[];
   /** A later topic with the same name has another one. */
   readonly topicEpoch: number | undefined;
   /** How long tombstones stay at least; `Infinity` without compaction. */
   readonly tombstoneMs: number;
+}
+
+export interface SourceRange {
+  /** An offset for each partition. Further partitions are read from their start. */
+  readonly from: readonly number[];
+  /** Otherwise, the read ends at a linearizable end. */
+  readonly follow: boolean;
+  readonly signal: AbortSignal;
 }
 
 export interface TableSource {
@@ -84,13 +96,6 @@ export interface TableSource {
   readonly clock: Clock;
   warn(text: string): void;
   ends(signal: AbortSignal): Promise<TopicEnds>;
-  /**
-   * The records of all partitions from these offsets on; further partitions from their start. Without
-   * `follow`, it ends at a linearizable end.
-   */
-  records(
-    from: readonly number[],
-    follow: boolean,
-    signal: AbortSignal,
-  ): AsyncIterable<SourceRecord>;
+  /** Fails with `UNKNOWN_LOG` if the topic has another epoch. */
+  records(range: SourceRange, topicEpoch: number | undefined): AsyncIterable<SourceRecord>;
 }

@@ -7,8 +7,8 @@ import {
   type Table,
   type TableOptions,
   type TableSource,
-  tombstoneMsOf,
   type TopicEnds,
+  topicEndsOf,
 } from "../../base/index.ts";
 import type { Calls } from "../calls.ts";
 import { describeTopic } from "../topics/administration.ts";
@@ -29,9 +29,9 @@ export async function tableOf(
     clock: systemClock,
     warn,
     ends: (signal) => endsOf(calls, topic, signal),
-    records: (from, follow, signal) => {
+    records: ({ from, follow, signal }, topicEpoch) => {
       const consistency = follow ? "stale" : "linearizable";
-      return new TopicStream(calls, topic, { from, follow, consistency, signal });
+      return new TopicStream(calls, topic, { from, follow, consistency, signal }, topicEpoch);
     },
   };
   return openTable(source, options);
@@ -47,9 +47,5 @@ async function endsOf(calls: Calls, log: string, signal: AbortSignal): Promise<T
       new PartitionReader(calls, { log, partition }).offsetsOfOneServer({ signal }, true),
     ),
   );
-  return {
-    ends: offsets.map(({ next }) => next),
-    topicEpoch: offsets[0]?.topicEpoch,
-    tombstoneMs: tombstoneMsOf(topic),
-  };
+  return topicEndsOf(offsets, offsets[0]?.topicEpoch, topic);
 }

@@ -72,7 +72,9 @@ export class TopicReader {
   #isPolling = false;
   #pollPauseMs = 0;
 
-  constructor(calls: Calls, topic: string, options: TopicRecordsOptions) {
+  /** Without `topicEpoch`, it reads the topic that has the name when reading begins. */
+  constructor(calls: Calls, topic: string, options: TopicRecordsOptions, topicEpoch?: number) {
+    this.#topicEpoch = topicEpoch;
     this.#calls = calls;
     this.#topic = topic;
     this.#options = options;
@@ -125,7 +127,11 @@ export class TopicReader {
     const options = { consistency, signal: this.#stop.signal };
     // The epoch comes first: if it still holds afterwards, the number is of the same topic.
     const linearizable = consistency === "linearizable";
-    const first = new PartitionReader(this.#calls, { log, partition: 0 });
+    const first = new PartitionReader(this.#calls, {
+      log,
+      partition: 0,
+      topicEpoch: this.#topicEpoch,
+    });
     this.#topicEpoch = (await first.offsetsOfOneServer(options, linearizable)).topicEpoch;
     this.#count = await this.#calls.counts.forRead(log, options);
     if (isList(from) && from.length > this.#count) {

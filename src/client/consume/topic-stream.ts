@@ -9,8 +9,8 @@ export class TopicStream extends RecordStream {
   readonly #reader: TopicReader;
 
   /** @private Made by `WholeTopic.records`. */
-  constructor(calls: Calls, topic: string, options: TopicRecordsOptions) {
-    const reader = new TopicReader(calls, topic, options);
+  constructor(calls: Calls, topic: string, options: TopicRecordsOptions, topicEpoch?: number) {
+    const reader = new TopicReader(calls, topic, options, topicEpoch);
     super((signal) => reader.messages(signal), options, TOPIC_RECORDS, options.limit);
     this.#reader = reader;
   }
