@@ -10,6 +10,8 @@ export const lastLinesTimeoutMs = 2_000;
 export const exportMarkBytesMax: number = 8 * topicSettingsBytesMax;
 /** The partitions of an export. A log can have a few more than `partitionsMax`, in its reserve. */
 export const exportPartitionsMax: number = 2 * partitionsMax;
+/** The reads of one partition, while rounds of compaction pass the end of its export. */
+export const exportReadsMax = 8;
 
 /** Partitions of a topic that `mirror` follows with a stream each. It copies the others in turns. */
 export const mirrorStreamsMax = 16;

@@ -5,6 +5,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { connect as connectPage } from "../../src/browser/index.ts";
+import { ClusterSource } from "../../src/cli/offline/export-source.ts";
+import type { Context } from "../../src/cli/run.ts";
 import type { Client } from "../../src/client/index.ts";
 import { startTestServer, type TestServer } from "../../src/testing/index.ts";
 import { runCli } from "../support/server.ts";
@@ -129,4 +131,33 @@ test("a compacted topic is described, read from its end, mirrored and exported",
   assert.equal(await contentOf(to.client()), "0a1 1b2 2c2 3e2 4d");
   const batches = await run(`log export ${dataDir} -t t -p all --format batches`);
   assert.match(batches.stderr, /exported t: partition 0, 5 records/);
+});
+
+test("a live export has a key that a round replaces beyond its end", async () => {
+  await using server = await startTestServer();
+  await cli(server, `topic create t --compact ${AT_ONCE}`);
+  await cli(server, "produce t -K :", "a:1\nb:1\n");
+  const lines: string[] = [];
+  const out = { line: (text: string) => lines.push(text) };
+  await using source = new ClusterSource({ out } as unknown as Context, server.client());
+  const range = await source.range({ topic: "t", partition: 0 }, "start");
+  await cli(server, "produce t -K :", "a:2\n");
+  await compact(server);
+  assert.equal(await source.write(range), 2);
+  assert.deepEqual(
+    lines.map((line) => (JSON.parse(line) as { offset: number }).offset),
+    [1, 2],
+  );
+});
+
+test("the mirror of one partition says that a round has passed its end", async () => {
+  await using from = await startTestServer();
+  await using to = await startTestServer();
+  const mirror = `mirror t -p 0 --from ${from.address} --to ${to.address} --until-end`;
+  await cli(from, `topic create t --compact ${AT_ONCE}`);
+  for (const isBehind of [false, true]) {
+    await cli(from, "produce t -K :", "a:1\na:2\n");
+    await compact(from);
+    assert.equal((await run(mirror)).stderr.includes("compacted beyond the end"), isBehind);
+  }
 });

@@ -13,7 +13,7 @@ import {
 import type { ConnectionOptions, PartitionsChoice } from "../client-options.ts";
 import { Lag } from "../mirror/lag.ts";
 import { PartitionMirror, producerNameOf } from "../mirror/partition-mirror.ts";
-import { compactedIn } from "../mirror/resume.ts";
+import { compactedIn, noticeOfRounds } from "../mirror/resume.ts";
 import { TopicMirror } from "../mirror/topic-mirror.ts";
 import { counted } from "../output/counted.ts";
 import type { Context, Run } from "../run.ts";
@@ -116,8 +116,14 @@ async function mirrorPartition(
   const target = topicOf(mirrored, choice, partition === 0);
   if (topic !== DEFAULT_TOPIC) {
     // The copy itself reports the error, if it has one too.
-    const found = await findTopic(mirrored, topic, signal).catch(() => undefined);
+    const [before, found] = await Promise.all(
+      [original, mirrored].map((each) => findTopic(each, topic, signal).catch(() => undefined)),
+    );
     if (found !== undefined) noticeOfAppendTimes(context, found);
+    const end = found?.partitions[partition]?.next ?? 0;
+    if (before !== undefined && end > 0) {
+      noticeOfRounds(context, before, (at) => (at === partition ? end + shift : Infinity));
+    }
   }
   const copy = new PartitionMirror(
     {

@@ -2,14 +2,17 @@
 import { isDeepStrictEqual } from "node:util";
 import {
   BATCH_ATTRIBUTES,
+  compactedEndOf,
   DEFAULT_TOPIC,
   ProglogError,
   readBatchHeader,
 } from "../../base/index.ts";
-import type { PartitionInfo } from "../../base/index.ts";
+import type { TopicInfo } from "../../base/index.ts";
 import type { Client, LogRecord, RecordInput, Topic } from "../../client/index.ts";
 import { toAppend } from "../copied-record.ts";
+import { notice } from "../output/notice.ts";
 import { offsetsInWords } from "../output/offsets.ts";
+import type { Context } from "../run.ts";
 import { endOf, findTopic } from "../topic-shape.ts";
 
 /** A partition and its mirror. */
@@ -32,12 +35,22 @@ export function compactedIn(
   return async (side, signal) => {
     if (name === DEFAULT_TOPIC) return false;
     const topic = await findTopic(side === "source" ? source : target, name, signal);
-    return topic?.compaction === "enabled" || topic?.partitions.some(hadRound) === true;
+    return (
+      topic?.compaction === "enabled" ||
+      topic?.partitions.some((each) => compactedEndOf(each) > 0) === true
+    );
   };
 }
 
-function hadRound({ compaction }: PartitionInfo): boolean {
-  return compaction?.lastRound !== undefined;
+/** `resumesAt` gives the offset at which the mirror of a partition continues; `Infinity` if it is empty. */
+export function noticeOfRounds(
+  context: Context,
+  { name, partitions }: TopicInfo,
+  resumesAt: (partition: number) => number,
+): void {
+  if (partitions.every((each, partition) => resumesAt(partition) >= compactedEndOf(each))) return;
+  const text = `${name} was compacted beyond the end of the mirror: if the mirror has stopped for longer than delete.retention.ms, it keeps deleted keys. Then mirror into an empty topic`;
+  notice(context, text);
 }
 
 /**

@@ -18,7 +18,7 @@ import {
   shapeOf,
 } from "../topic-shape.ts";
 import { PartitionMirror, producerNameOf } from "./partition-mirror.ts";
-import { compactedIn, startOf } from "./resume.ts";
+import { compactedIn, noticeOfRounds, startOf } from "./resume.ts";
 
 export interface TopicMirrorOptions {
   readonly original: Client;
@@ -107,17 +107,9 @@ export class TopicMirror {
     }
     noticeOfSettings(this.#context, shapeOf(source), shapeOf(target));
     noticeOfAppendTimes(this.#context, target);
-    this.#noticeOfRounds(source);
-  }
-
-  #noticeOfRounds({ name, partitions }: TopicInfo): void {
-    const isOvertaken = partitions.some(
-      ({ compaction }, partition) =>
-        this.#endBefore(partition) > 0 && this.#startAt(partition) < (compaction?.waitingFrom ?? 0),
+    noticeOfRounds(this.#context, source, (at) =>
+      this.#endBefore(at) > 0 ? this.#startAt(at) : Infinity,
     );
-    if (!isOvertaken) return;
-    const text = `${name} was compacted beyond the end of the mirror: if the mirror has stopped for longer than delete.retention.ms, it keeps deleted keys. Then mirror into an empty topic`;
-    notice(this.#context, text);
   }
 
   /** Names the shifts of all partitions at once, before anything is created. */

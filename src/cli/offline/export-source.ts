@@ -3,6 +3,7 @@ import {
   batchBaseOffset,
   batchEndOffset,
   batchHasGaps,
+  compactedEndOf,
   DEFAULT_TOPIC,
   hasErasedRecords,
   isTransactionalBatch,
@@ -19,6 +20,7 @@ import { openBatch } from "../../compression/index.ts";
 import { durableRecords } from "../../embedded/index.ts";
 import type { DurableRecords } from "../../embedded/index.ts";
 import type { Topic } from "../../log/index.ts";
+import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
 import { writeRecord } from "../output/record-output.ts";
 import { splitAtGaps } from "../record-runs.ts";
@@ -184,6 +186,8 @@ export class ClusterSource implements ExportSource {
   readonly #client: Client;
   /** The id that each topic had when the export first saw it. */
   readonly #ids = new Map<string, string>();
+  /** The topics that can have rounds of compaction. */
+  readonly #compacted = new Set<string>();
   /** Every error ends the export. */
   readonly isDamaged = false;
 
@@ -224,7 +228,27 @@ export class ClusterSource implements ExportSource {
     return { topic, partition, from, end: next };
   }
 
-  async write({ topic, partition, from, end }: PartitionRange): Promise<number> {
+  /** Goes on past the end if a round has meanwhile replaced records by later ones. Their keys would be missing. */
+  async write(first: PartitionRange): Promise<number> {
+    let range = first;
+    let count = 0;
+    for (let reads = 0; reads < limits.exportReadsMax; reads++) {
+      count += await this.#writeRecords(range);
+      if (!(await this.#isOvertaken(range))) return count;
+      range = await this.range(range, range.end);
+    }
+    const message = `compaction overtakes the export of "${first.topic}", which would lack keys: raise min.compaction.lag.ms of the topic, and export again`;
+    throw new ProglogError("UNAVAILABLE", message);
+  }
+
+  async #isOvertaken({ topic, partition, from, end }: PartitionRange): Promise<boolean> {
+    if (from === end || !this.#compacted.has(topic)) return false;
+    const described = await currentTopic(this.#client, topic, this.#context.signal);
+    const state = described.partitions[partition];
+    return state !== undefined && compactedEndOf(state) > end;
+  }
+
+  async #writeRecords({ topic, partition, from, end }: PartitionRange): Promise<number> {
     const { out, signal } = this.#context;
     if (from === end) return 0;
     const range = { from, limit: end - from, minOffset: end - 1, signal };
@@ -249,6 +273,7 @@ export class ClusterSource implements ExportSource {
       throw new ProglogError("UNKNOWN_LOG", message);
     }
     this.#ids.set(name, id);
+    if (topic.compaction !== undefined) this.#compacted.add(name);
     return shapeOf(topic);
   }
 

@@ -46,7 +46,7 @@ function retentionInWords(topic: TopicInfo): string {
 }
 
 /** Why a topic with the policy `compact` has no rounds, and what to do; undefined for all others. */
-export function compactionProblem(topic: TopicInfo): string | undefined {
+function compactionProblem(topic: TopicInfo): string | undefined {
   const compaction = compactionOf(storedSettings(topic));
   if (compaction.state === "invalid") return `compaction is stopped: ${compaction.problem}`;
   if (compaction.state !== "disabled") return undefined;
