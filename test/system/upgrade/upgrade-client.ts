@@ -126,5 +126,5 @@ phase = "comparing";
 await compare();
 phase = "closing";
 await client.close();
-phase = "exiting";
-process.disconnect();
+// The test does not wait for the exit: Node can deadlock there on a busy machine (nodejs/node#54918).
+process.send?.("finished");

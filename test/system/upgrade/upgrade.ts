@@ -60,6 +60,7 @@ export class VersionClient implements AsyncDisposable {
   readonly #acks = new Acks();
   /** Rejects when the process fails. */
   readonly #ended: Promise<void>;
+  #finished: (() => void) | undefined;
 
   constructor({ client }: Version, addresses: readonly string[], name: string) {
     const program = join(import.meta.dirname, "upgrade-client.ts");
@@ -67,10 +68,11 @@ export class VersionClient implements AsyncDisposable {
     this.#child = fork(program, [client, addresses.join(","), name], { env });
     this.#child.on("message", (what) => {
       if (what === "acknowledged") this.#acks.take();
+      else if (what === "finished") this.#finished?.();
       else this.unknown += 1;
     });
     this.#ended = once(this.#child, "exit").then(([code, signal]) => {
-      if (code !== 0) throw new Error(`the client ${name} ended with ${String(code ?? signal)}`);
+      throw new Error(`the client ${name} ended with ${String(code ?? signal)}`);
     });
     // Prevents an unhandled rejection before someone waits.
     this.#ended.catch(() => undefined);
@@ -83,11 +85,12 @@ export class VersionClient implements AsyncDisposable {
 
   /** Ends the appends, and resolves when the client has found all its records. */
   async finish(): Promise<void> {
+    const finished = new Promise<void>((resolve) => (this.#finished = resolve));
     this.#child.send("finish");
     const late = once(AbortSignal.timeout(PATIENCE_MS), "abort").then(() => {
       throw new Error("the client does not end");
     });
-    await Promise.race([this.#ended, late]);
+    await Promise.race([finished, this.#ended, late]);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
