@@ -119,7 +119,7 @@ test(
     });
     await t.test(
       "a topic with cleanup.policy=compact keeps all records until compaction is enabled",
-      () => enableCompaction(client),
+      () => enableCompaction(cluster),
     );
     await t.test(
       "the client of 0.2.0 repeats no record during rounds and kills of the leader",

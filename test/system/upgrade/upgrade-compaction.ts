@@ -12,7 +12,8 @@ import { keyAt, RECORDS_PER_STEP, TOPIC } from "./upgrade-prices.ts";
 import type { Version } from "./upgrade.ts";
 
 const SETTINGS = { "cleanup.policy": "compact", ...FREQUENT_ROUNDS };
-const KILLS = 3;
+/** A new term begins a new batch of the copy, so only a follower's stream continues within one. */
+const KILLS = ["follower", "leader", "leader"] as const;
 const PATIENCE_MS = 60_000;
 
 /** Call this while the servers have the earlier version. */
@@ -22,7 +23,12 @@ export async function createCompactTopic(client: Client): Promise<void> {
 }
 
 /** After the upgrade, a new topic with the same settings is compacted, and the old one only on request. */
-export async function enableCompaction(client: Client): Promise<void> {
+export async function enableCompaction(cluster: ClusterProcesses): Promise<void> {
+  // A leader that was refused a round during the upgrade would wait a minute before its next attempt.
+  const leader = await cluster.leader();
+  await cluster.end(leader, "SIGTERM");
+  await cluster.run(leader);
+  await using client = connect(cluster.addresses.join(","));
   await client.createTopic("new-prices", { settings: SETTINGS });
   for (const step of [0, 1]) {
     // Two rounds, because the old topic could have its turn after the first.
@@ -51,19 +57,18 @@ export async function readDuringRounds(cluster: ClusterProcesses, version: Versi
     await Promise.race([once(child, "message", { signal }), failed]);
   };
   try {
-    for (let kill = 0; kill < KILLS; kill++) {
+    for (const [number, role] of KILLS.entries()) {
       await step();
       await untilRead();
       // A stream that reconnects asks for its last batch again, which this round replaces.
       await untilCompacted(client, TOPIC);
-      // The other kills meet a round that is due or running.
-      if (kill > 0) await step();
-      const leader = await cluster.leader();
-      await cluster.end(leader, "SIGKILL");
+      // The last kill meets a round that is due or running.
+      if (number === KILLS.length - 1) await step();
+      const at = ((await cluster.leader()) + (role === "leader" ? 0 : 1)) % cluster.count;
+      await cluster.end(at, "SIGKILL");
       await step();
-      // The stream of that server continues in the middle of a batch of the copy.
       await untilCompacted(client, TOPIC);
-      await cluster.run(leader);
+      await cluster.run(at);
     }
     await untilRead();
   } finally {
