@@ -165,7 +165,7 @@ test("the timer finds a due round, which raises the feature level, and all repli
     assert.equal(await rig.read(server), "2:a=2 3:c=1 4:b");
     assert.equal(server.running.featureLevel, COMPACTION_LEVEL);
   }
-  assert.deepEqual(rig.events("removed_records"), ["finished 2"]);
+  assert.deepEqual(rig.events("removed_count"), ["finished 2"]);
   assert.equal(rig.gauge("compaction_dirty_bytes"), 0);
 });
 
@@ -261,7 +261,7 @@ test("a round that would remove too little writes nothing, and is not repeated w
   assert.equal(rig.gauge("compaction_oldest_due_seconds"), 0);
   rig.leader.running.compaction.relocate(rig.leader.running.recordsAt(TO) ?? assert.fail());
   await rig.look();
-  assert.deepEqual(rig.events("removed_records"), ["finished 1"]);
+  assert.deepEqual(rig.events("removed_count"), ["finished 1"]);
 });
 
 test("aborted and open records replace nothing, and a round ends before an open transaction", async () => {

@@ -357,8 +357,9 @@ export class Compactor {
     observer.count("compaction_removed_bytes_total", removedBytes);
     const fields = {
       end_offset: result.endOffset,
-      kept_records: keptRecords,
-      removed_records: removedRecords,
+      // The logger hides fields whose names end with `records`.
+      kept_count: keptRecords,
+      removed_count: removedRecords,
       removed_bytes: removedBytes,
       passes,
       duration_ms: Math.round(durationMs),

@@ -38,6 +38,7 @@ export async function enableCompaction(cluster: ClusterProcesses): Promise<void>
   assert.equal((await censusOf(client, TOPIC)).records, RECORDS_PER_STEP);
   assert.equal((await client.describeTopic(TOPIC)).compaction, "disabled");
   await compactNow(client, TOPIC, { "compaction.enabled": "true" });
+  await cluster.server(await cluster.leader()).says(/"topic":"prices".*"removed_count":[1-9]/);
 }
 
 /** The client of a version reads from every server, while rounds run and leaders are killed. */
