@@ -126,5 +126,6 @@ phase = "comparing";
 await compare();
 phase = "closing";
 await client.close();
+clearTimeout(late);
 // The test does not wait for the exit: Node can deadlock there on a busy machine (nodejs/node#54918).
 process.send?.("finished");
