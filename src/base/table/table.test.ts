@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { inspect } from "node:util";
 import type { Clock } from "../clock.ts";
 import { ProglogError } from "../errors.ts";
 import * as limits from "../limits.ts";
@@ -144,6 +145,16 @@ test("each change is applied once and in order, while two readers race", async (
   topic.put("b", "1", 1);
   await nextTurn();
   assert.deepEqual([...table], [["b", "1"]]);
+});
+
+test("a table is visited and printed like a Map", async (t) => {
+  const topic = new MemoryTopic();
+  topic.put("a", "1");
+  const { table } = await open(t, topic);
+  const visited: unknown[] = [];
+  table.forEach((value, key) => visited.push(key, value));
+  assert.deepEqual(visited, ["a", "1"]);
+  assert.equal(inspect(table), inspect(new Map([["a", "1"]])));
 });
 
 test("sync gets past a stalled stream, and to an end without a record", async (t) => {

@@ -146,6 +146,15 @@ class TopicTable<Value> implements Table<Value> {
     return this.entries();
   }
 
+  forEach(visit: (value: Value, key: string) => void): void {
+    for (const [key, value] of this.entries()) visit(value, key);
+  }
+
+  /** Node's `console.log` cannot see private fields, and would print every table as empty. */
+  [Symbol.for("nodejs.util.inspect.custom")](): unknown {
+    return this.#failure ?? new Map(this.entries());
+  }
+
   onChange(listener: TableListener<Value>): () => void {
     if (typeof listener !== "function") throw invalid("the listener must be a function");
     this.#listeners.add(listener);

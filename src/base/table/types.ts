@@ -54,6 +54,7 @@ export interface Table<Value = TableRecord> extends Iterable<[string, Value]>, A
   keys(): IterableIterator<string>;
   values(): IterableIterator<Value>;
   entries(): IterableIterator<[string, Value]>;
+  forEach(visit: (value: Value, key: string) => void): void;
   /** Calls the listener after each change. Returns a function that removes it. */
   onChange(listener: TableListener<Value>): () => void;
   /**
