@@ -357,7 +357,6 @@ export class Compactor {
     observer.count("compaction_removed_bytes_total", removedBytes);
     const fields = {
       end_offset: result.endOffset,
-      // The logger hides fields whose names end with `records`.
       kept_count: keptRecords,
       removed_count: removedRecords,
       removed_bytes: removedBytes,
