@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { decodeBatch, encodeBatch } from "../../src/base/index.ts";
+import type { LogStart } from "../../src/log/index.ts";
 import { recoverAlone } from "../../src/replica/index.ts";
 import { readIndexTimeoutMs } from "../../src/replica/limits.ts";
 import { COMPACT_AT_ONCE } from "../../src/replica/testing/compacted.ts";
@@ -12,7 +13,7 @@ const TO = { topic: "prices", partition: 0 };
 const COUNT = 40;
 
 /** The first record has a key of its own. The policy becomes `compact` while the follower is away. */
-async function fallBehind(cluster: Cluster): Promise<Server> {
+async function fallBehind(cluster: Cluster, keepsSegments = true): Promise<Server> {
   const leader = await cluster.leader();
   const follower = cluster.servers.find((each) => each !== leader) ?? assert.fail();
   const { running } = leader;
@@ -25,7 +26,7 @@ async function fallBehind(cluster: Cluster): Promise<Server> {
       running.appends.appendBatch(encodeBatch([record], { nowMs: 1 }), { to: TO }),
     );
     // These keep the segments, so that the follower gets entries instead of a new start.
-    if (offset % 4 === 0) await cluster.append(leader, "stays");
+    if (keepsSegments && offset % 4 === 0) await cluster.append(leader, "stays");
   }
   const withheldFrom = leader.opened.lastIndex + 1;
   await cluster.wait(
@@ -37,6 +38,12 @@ async function fallBehind(cluster: Cluster): Promise<Server> {
   const others = cluster.servers.filter((each) => each !== follower);
   await cluster.caughtUp(leader, ...others.map(({ id }) => id));
   for (const server of others) await cluster.wait(server.opened.reclaim());
+  if (!keepsSegments) {
+    await cluster.wait(leader.opened.findTopicFront());
+    const plan = (): LogStart => leader.opened.logStartAt(0);
+    await cluster.wait(running.appends.propose({ kind: "logStart", plan }, {}));
+    await cluster.until(() => others.every(({ opened }) => opened.firstIndex > 3));
+  }
   // The originals also leave their memory.
   for (const server of others) await cluster.restart(server, { keep: "all" });
 
@@ -70,6 +77,17 @@ test("reads wait until it has the copy, or fail as unavailable", async () => {
   await cluster.run(50);
   cluster.lose = () => false;
   assert.deepEqual(await cluster.wait(Promise.all([read, found])), [[0, COUNT - 1], 0]);
+});
+
+test("reads also wait if its log was replaced by one that begins behind the originals", async () => {
+  await using cluster = await Cluster.start({ compaction: {} });
+  const follower = await fallBehind(cluster, false);
+  assert.equal(follower.running.recordsAt(TO)?.isCompacted, false);
+  assert.ok(follower.opened.firstIndex > 3);
+  const read = readFromStart(follower);
+  await cluster.run(50);
+  cluster.lose = () => false;
+  assert.deepEqual(await cluster.wait(read), [0, COUNT - 1]);
 });
 
 test("after a forced recovery from it, reads report the loss", async () => {
