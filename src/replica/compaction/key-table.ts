@@ -1,5 +1,6 @@
 import { assert, ProglogError } from "../../base/index.ts";
 import type { Random } from "../../base/index.ts";
+import { ResizableWords } from "./resizable-words.ts";
 
 /** Results of `put` that are no number of a record. */
 export const NO_EARLIER = -1;
@@ -36,6 +37,8 @@ export class KeyTable {
   /** The bits of a slot with the position of its entry, plus 1. The others are bits of the hash. */
   readonly #positionMask: number;
   readonly #seeds: Int32Array;
+  readonly #slotMemory: ResizableWords;
+  readonly #wordMemory: ResizableWords;
   #slots: Int32Array;
   #words: Int32Array;
   /** The same memory as `#words`. */
@@ -55,9 +58,11 @@ export class KeyTable {
     this.#wordsMax = Math.floor(bytesMax / 4) - this.#slotsMax;
     this.#positionMask = -1 >>> Math.clz32(this.#wordsMax);
     this.#seeds = Int32Array.of(random.u32(), random.u32());
-    this.#slots = new Int32Array(Math.min(SLOTS_FIRST, this.#slotsMax));
-    this.#words = new Int32Array(Math.min(WORDS_FIRST, this.#wordsMax));
-    this.#bytes = new Uint8Array(this.#words.buffer);
+    this.#slotMemory = new ResizableWords(this.#slotsMax);
+    this.#wordMemory = new ResizableWords(this.#wordsMax);
+    this.#slots = this.#slotMemory.growTo(Math.min(SLOTS_FIRST, this.#slotsMax));
+    this.#words = this.#wordMemory.growTo(Math.min(WORDS_FIRST, this.#wordsMax));
+    this.#bytes = new Uint8Array(this.#words.buffer, 0, this.#words.byteLength);
     this.#limitCount();
   }
 
@@ -125,21 +130,19 @@ export class KeyTable {
   *makeRoom(keyBytes: number): Generator<number, void> {
     const needsSlots = this.#count >= this.#countMax;
     if (!needsSlots && this.#words.length < this.#wordsMax) {
-      const words = new Int32Array(Math.min(16 * this.#words.length, this.#wordsMax));
-      words.set(this.#words.subarray(0, this.#usedWords));
-      this.#words = words;
-      this.#bytes = new Uint8Array(words.buffer);
+      this.#words = this.#wordMemory.growTo(Math.min(2 * this.#words.length, this.#wordsMax));
+      this.#bytes = new Uint8Array(this.#words.buffer, 0, this.#words.byteLength);
       return;
     }
     if (needsSlots && this.#slots.length < this.#slotsMax) {
-      this.#slots = new Int32Array(Math.min(4 * this.#slots.length, this.#slotsMax));
+      this.#slots = this.#slotMemory.growTo(Math.min(4 * this.#slots.length, this.#slotsMax));
       this.#limitCount();
     } else {
       const width = Math.floor((this.#shareTo - this.#shareFrom) * KEPT_SHARE);
       if (width === 0 || entryWords(keyBytes) > this.#wordsMax) throw noRoomFor(keyBytes);
       this.#shareTo = this.#shareFrom + width;
-      yield* this.#clearSlots();
     }
+    yield* this.#clearSlots();
     yield* this.#insertAgain();
   }
 
@@ -156,6 +159,12 @@ export class KeyTable {
     this.#count = 0;
     this.#recordBytes = 0;
     yield* this.#clearSlots();
+  }
+
+  /** Gives the memory back, and yields its work in bytes. The table must not be used again. */
+  *free(): Generator<number, void> {
+    yield* this.#slotMemory.free();
+    yield* this.#wordMemory.free();
   }
 
   #limitCount(): void {

@@ -125,6 +125,11 @@ export class Marking {
     yield* this.#table.nextShare();
   }
 
+  /** Frees the table of keys, and yields its work in bytes. No pass can follow. */
+  free(): Generator<number, void> {
+    return this.#table.free();
+  }
+
   /** Call this once, after the last pass. `endOffset` is the end of the last batch. */
   finish(endOffset: number): Marks {
     const removed = this.#removed;

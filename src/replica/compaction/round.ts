@@ -195,12 +195,16 @@ export class Round {
       erased: log.committedTopics.table.erasures.within(this.of, range),
     };
     const marking = new Marking(rules, limits, random);
-    await this.#pass(marking, range, extent);
-    const { recordCount } = marking;
-    while (marking.needsAnotherPass) {
-      await this.#work(marking.nextPass());
-      await this.#pass(marking, { from: range.from, to: extent.endOffset });
-      if (marking.recordCount !== recordCount) throw otherRecords();
+    try {
+      await this.#pass(marking, range, extent);
+      const { recordCount } = marking;
+      while (marking.needsAnotherPass) {
+        await this.#work(marking.nextPass());
+        await this.#pass(marking, { from: range.from, to: extent.endOffset });
+        if (marking.recordCount !== recordCount) throw otherRecords();
+      }
+    } finally {
+      for (const work = marking.free(); !this.#pace.advance(work);) await this.#pace.pause();
     }
     const marks = marking.finish(extent.endOffset);
     this.#hold(marks.removed.usedBytes);
