@@ -71,6 +71,13 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
     why: "a read from the start of a server that is behind a switch misses keys",
   },
   {
+    name: "cache-misses-emptied-abort",
+    file: "src/log/read/tail-cache.ts",
+    find: "if (isMarkerBatch(cached.batch)) this.clear();",
+    replace: "",
+    why: "a server that is behind a switch returns aborted records from memory",
+  },
+  {
     name: "compacted-topic-is-empty",
     file: "src/replica/retention.ts",
     find: "for (const { id, name } of await emptiedTopics(this.#log.committedTopics.table)) {",

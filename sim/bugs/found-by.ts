@@ -371,6 +371,7 @@ export const FOUND_BY: Readonly<Record<string, Finder>> = {
   "copy-survives-erasure": { by: "scenario", name: "compaction-erased-during-round" },
   "former-copy-keeps-erased": { by: "scenario", name: "compaction-erased-in-former-copy" },
   "follower-raises-lowest": { by: "scenario", name: "compaction-emptied-originals" },
+  "cache-misses-emptied-abort": { by: "scenario", name: "compaction-emptied-abort-marker" },
   "compacted-topic-is-empty": { by: "scenario", name: "compaction-fully-compacted" },
   "first-batch-not-cut": { by: "sim", subject: "compaction", minutes: 0.07, seed: 1, replicas: 3 },
   "old-topic-is-compacted": {

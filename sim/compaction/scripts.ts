@@ -8,7 +8,7 @@ import type { Mixture } from "./mixture.ts";
 import { CompactionRun } from "./run.ts";
 import type { Server } from "./server.ts";
 import { Stage } from "./stage.ts";
-import { STATE } from "./writers.ts";
+import { STATE, type Transaction } from "./writers.ts";
 
 const CALM: Mixture = {
   swarm: { ...QUIET, tickMs: 50 },
@@ -38,8 +38,8 @@ type Script = () => Promise<readonly Violation[]>;
 
 /** Three servers. The only faults are those of the script. */
 class Lab extends CompactionRun {
-  constructor() {
-    super(new Stage(new World(1), 3, CALM));
+  constructor(mixture: Partial<Mixture>) {
+    super(new Stage(new World(1), 3, { ...CALM, ...mixture }));
   }
 
   get follower(): Server {
@@ -96,9 +96,9 @@ class Lab extends CompactionRun {
   }
 }
 
-function script(play: (lab: Lab) => Promise<void>): Script {
+function script(play: (lab: Lab) => Promise<void>, mixture: Partial<Mixture> = {}): Script {
   return () => {
-    const lab = new Lab();
+    const lab = new Lab(mixture);
     return lab.watch(async () => {
       await play(lab);
       await lab.readAll();
@@ -117,6 +117,24 @@ export const emptiedOriginals: Script = script(async (lab) => {
   play.expect("X2", saved > 2_000, `rewriting has given back ${saved} bytes`);
   await lab.catchUpInSteps(follower);
 });
+
+/** Such a server gets an aborted batch with its records, and the marker without its own. */
+export const emptiedAbortMarker: Script = script(
+  async (lab) => {
+    const { follower, stage, play, writers } = lab;
+    stage.cluster.crash(follower.machine, "kill");
+    const transaction = (await play.answer(writers.init("writer", 60_000))) as Transaction;
+    await play.answer(writers.append(STATE, [writers.value(1)], transaction));
+    for (let i = 0; i < 2; i++) await play.answer(writers.addBallast());
+    await lab.write(2);
+    await play.answer(writers.end(transaction, false));
+    await lab.write(2, 2, 2, 2);
+    await lab.compacted();
+    for (const server of stage.servers) await play.answer(lab.operator.reclaim(server));
+    await lab.catchUpInSteps(follower);
+  },
+  { swarm: { ...CALM.swarm, tailCacheBytesMax: 65_536 } },
+);
 
 /** The topic is deleted when it is empty, and all its records are in the copy when retention looks. */
 export const fullyCompacted: Script = script(async (lab) => {

@@ -159,6 +159,7 @@ export const SCENARIOS: Readonly<Record<string, Scenario>> = {
   "transaction-vanished-producer": async () => (await ofTransactions()).vanishedProducer(),
   "transaction-stalled-producer": async () => (await ofTransactions()).stalledProducer(),
   "compaction-emptied-originals": async () => (await ofCompaction()).emptiedOriginals(),
+  "compaction-emptied-abort-marker": async () => (await ofCompaction()).emptiedAbortMarker(),
   "compaction-fully-compacted": async () => (await ofCompaction()).fullyCompacted(),
   "compaction-erased-in-former-copy": async () => (await ofCompaction()).erasedInFormerCopy(),
   "compaction-erased-during-round": async () => (await ofCompaction()).erasedDuringRound(),

@@ -141,7 +141,11 @@ export class TailCache {
   #add(cached: CachedBatch): void {
     // Its records are removed, so it must not be read. A follower can receive it before the entry
     // that removes them.
-    if (isEmptiedBatch(cached.batch)) return;
+    if (isEmptiedBatch(cached.batch)) {
+      // `abort` would not find the batches of its transaction, which stay readable until the switch.
+      if (isMarkerBatch(cached.batch)) this.clear();
+      return;
+    }
     this.#all.push(cached);
     cached.partition.batches.push(cached);
     this.#bytes += cached.batch.length;
