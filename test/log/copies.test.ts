@@ -409,7 +409,7 @@ async function runProgram(seed: number, steps: number): Promise<void> {
   };
   const remove = (): void => rig.removeBefore(Math.min(anOffset(), anOffset()));
   const others = [restart, truncate, erase, remove, () => rig.commit(), () => rig.free()];
-  const actions = [write, write, write, write, round, round, ...others];
+  const actions: (() => unknown)[] = [write, write, write, write, round, round, ...others];
   await rig.commit();
   for (let step = 0; step < steps; step++) {
     await actions[below(actions.length)]?.();

@@ -364,7 +364,8 @@ class TopicTable<Value> implements Table<Value> {
       const value = decode(kept);
       return isThenable(value) ? Promise.resolve(value).catch(reject) : value;
     } catch (cause) {
-      return reject(cause);
+      reject(cause);
+      return undefined;
     }
   }
 
