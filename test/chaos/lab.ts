@@ -42,12 +42,12 @@ export interface LabOptions {
 /** `AAECAwQF…`: gossip outside of loopback is always encrypted. */
 const GOSSIP_KEY = Buffer.from(Array.from({ length: 32 }, (_, i) => i)).toString("base64");
 const FLAGS = ["--insecure", "--log-level", "info"] as const;
-/** The table of keys is so small that later rounds need several passes. */
+/** The table of keys is so small that rounds need several passes. */
 const COMPACTION = [
   "--compaction-interval",
   "500ms",
   "--compaction-key-table-bytes",
-  "2KiB",
+  "1KiB",
 ] as const;
 const LOG_FORMAT = ["--log-format", "json", "--gossip-key", GOSSIP_KEY] as const;
 

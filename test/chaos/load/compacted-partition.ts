@@ -18,6 +18,8 @@ export interface Reading {
 
 /** The keys in use at a time. They move on, so that old keys keep their last value or stay deleted. */
 const KEYS = 16;
+/** Long enough that the keys do not fit into the servers' table. */
+const KEY_CHARS = 40;
 const OFFSETS_PER_KEY = 64;
 const TOMBSTONE_SHARE = 1 / 4;
 
@@ -124,5 +126,5 @@ function recordAt(partition: number, offset: number): KeyedRecord {
   const bytes = createHash("sha256").update(`${partition} ${offset}`).digest();
   const number = Math.floor(offset / OFFSETS_PER_KEY) + (bytes.readUInt8(0) % KEYS);
   const isTombstone = bytes.readUInt8(1) < 256 * TOMBSTONE_SHARE;
-  return { key: `${partition}/${number}`, value: isTombstone ? null : `value ${offset}` };
+  return { key: `${partition}/${number}`.padEnd(KEY_CHARS, "."), value: isTombstone ? null : `value ${offset}` };
 }
