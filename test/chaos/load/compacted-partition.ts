@@ -126,5 +126,8 @@ function recordAt(partition: number, offset: number): KeyedRecord {
   const bytes = createHash("sha256").update(`${partition} ${offset}`).digest();
   const number = Math.floor(offset / OFFSETS_PER_KEY) + (bytes.readUInt8(0) % KEYS);
   const isTombstone = bytes.readUInt8(1) < 256 * TOMBSTONE_SHARE;
-  return { key: `${partition}/${number}`.padEnd(KEY_CHARS, "."), value: isTombstone ? null : `value ${offset}` };
+  return {
+    key: `${partition}/${number}`.padEnd(KEY_CHARS, "."),
+    value: isTombstone ? null : `value ${offset}`,
+  };
 }
