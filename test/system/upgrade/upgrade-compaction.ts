@@ -46,7 +46,9 @@ export async function readDuringRounds(cluster: ClusterProcesses, version: Versi
   await using client = connect(cluster.addresses.join(","));
   const program = join(import.meta.dirname, "upgrade-prices-reader.ts");
   const child = fork(program, [version.client, ...cluster.addresses], { env: cleanEnvironment() });
-  const failed = once(child, "exit").then(([code]) => assert.fail(`the reader ended with ${code}`));
+  const failed = once(child, "exit").then(([code]) =>
+    assert.fail(`the reader ended with ${String(code)}`),
+  );
   // Prevents an unhandled rejection when the reader is killed at the end.
   failed.catch(() => undefined);
   let steps = 1;
