@@ -160,8 +160,11 @@ public final class CompactionDriver {
       BitSet seen = new BitSet();
       long start = System.nanoTime();
       for (int received = 0; received < keys; ) {
+        long polledAt = System.nanoTime();
         var polled = consumer.poll(SILENT_MAX);
-        if (polled.isEmpty()) throw new IllegalStateException("only " + received + " records");
+        // A poll also returns early without records, when it has passed an empty batch.
+        boolean isSilent = polled.isEmpty() && System.nanoTime() - polledAt > SILENT_MAX.toNanos() / 2;
+        if (isSilent) throw new IllegalStateException("only " + received + " records");
         for (ConsumerRecord<byte[], byte[]> record : polled) {
           if (received++ < keys && isChecked) check(record, records, keys, seen);
         }
