@@ -131,11 +131,12 @@ export class CompactionRun {
   async repeat<T>(what: string, attempt: () => Promise<T | undefined>): Promise<T | undefined> {
     const { play, stage } = this;
     const endMs = stage.world.nowMs + SETTLE_MS;
-    while (play.violations.length === 0) {
+    const isSound = (): boolean => play.violations.length === 0;
+    while (isSound()) {
       const result = await play.answer(attempt(), SETTLE_MS);
       if (result !== undefined) return result;
       const message = `not reached without faults: ${what}; ${stage.cluster.describe()}`;
-      if (play.violations.length === 0) play.expect("I11", stage.world.nowMs < endMs, message);
+      if (isSound()) play.expect("I11", stage.world.nowMs < endMs, message);
       await play.run(LOOK_MS);
     }
     return undefined;

@@ -74,7 +74,7 @@ export class Server implements Companion {
       if (!this.machine.isUp) throw connectionEnded();
       const end = (error: unknown): void => {
         this.#calls.delete(end);
-        reject(error as Error);
+        reject(error);
       };
       this.#calls.add(end);
       this.machine.run(() => {

@@ -35,15 +35,15 @@ async function valuesOf(log: EmbeddedLog): Promise<string[]> {
   return values;
 }
 
-test("openLog reads committed records, and a truncated commit leaves its transaction open", async (t) => {
+test("openLog reads committed records, and does not truncate a commit", async (t) => {
   await using log = await openLog(await makeLog(t), { freeBytesMin: 0, fsync: false });
   assert.deepEqual(await valuesOf(log), ["1", "2"]);
   for (const offset of [0, 1, 5]) {
     await assert.rejects(log.topic("a").read(offset), { code: "OFFSET_OUT_OF_RANGE" });
   }
   await log.topic("a").erase(5);
-  await log.truncateBack(0);
-  assert.deepEqual(await valuesOf(log), ["1"]);
+  await assert.rejects(log.truncateBack(0), { code: "CONFIGURATION", message: /transaction/ });
+  assert.deepEqual(await valuesOf(log), ["1", "2"]);
 });
 
 test("dump describes the entries of transactions, and verify counts the open ones", async (t) => {
