@@ -144,8 +144,8 @@ export const compaction: Readonly<Record<CompactionLimit, number>> = {
   recentMs: 60_000,
   /** The delay after a round was stopped. It doubles up to `compactionRetryMsMax`. */
   retryMs: 60_000,
-  /** About 1.8 million keys of 16 bytes. More keys take more passes. */
-  keyTableBytesMax: 64 * MiB,
+  /** About 1.5 million keys of 16 bytes. More keys take more passes. */
+  keyTableBytesMax: 48 * MiB,
   /** The records of one round. Their bitmap has 32 MiB. */
   recordsMax: 2 ** 28,
   /** The work between two turns of the event loop: about 0.25 ms, which the shortest timer pays for. */
@@ -155,7 +155,7 @@ export const compaction: Readonly<Record<CompactionLimit, number>> = {
   /** A batch of the copy, before compression. Appends wait for its fsync. A single larger record is allowed. */
   batchBytesMax: 64 * KiB,
   /** The copy passes through the disks and the network of all servers, beside the appends of clients. 0: no limit. */
-  bytesPerSecond: 16 * MiB,
+  bytesPerSecond: 8 * MiB,
   uncommittedBytesMax: 1 * MiB,
   /** The share of the event loop while clients append. */
   loopShare: 0.2,

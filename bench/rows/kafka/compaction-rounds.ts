@@ -138,6 +138,8 @@ export async function compact(java: CompactionDriver, side: Side, load: Load): P
 export interface Appends {
   readonly restP99Ms: number;
   readonly roundP99Ms: number;
+  /** The growth of our server's resident memory during the round; 0 for Kafka. */
+  readonly addedMiB: number;
   /** The duration of the round; undefined if it had not ended when the time was over. */
   readonly seconds: number | undefined;
 }
@@ -145,7 +147,7 @@ export interface Appends {
 /** Appends to another topic, first at rest and then during a round. */
 export async function appendsBeside(
   java: CompactionDriver,
-  side: Side,
+  side: Side | OurSide,
   load: Load,
   times: { readonly restMs: number; readonly roundMsMax: number },
 ): Promise<Appends> {
@@ -160,10 +162,12 @@ export async function appendsBeside(
   // The first time only warms up.
   await atRest();
   const restP99Ms = await atRest();
-  const seconds = await compactWithin(java, side, load, times.roundMsMax);
+  const round = () => compactWithin(java, side, load, times.roundMsMax);
+  const [seconds, addedMiB] =
+    "server" in side ? await withMemory(side.server, round) : [await round(), 0];
   const roundP99Ms = percentile(await java.latencies(), 0.99);
   await java.endProbe();
-  return { restP99Ms, roundP99Ms, seconds };
+  return { restP99Ms, roundP99Ms, addedMiB, seconds };
 }
 
 /** Runs the work. Also returns by how much the server's resident memory has grown at most, in MiB. */

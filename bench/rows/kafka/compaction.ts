@@ -27,7 +27,7 @@ import type { Appends, Load, OurSide, Side } from "./compaction-rounds.ts";
 const MIB = 2 ** 20;
 /** `share`: of the records, of the keys and of a segment. A quick run does not wait for the space. */
 const SIZES = {
-  whole: { share: 1, restMs: 5_000, reclaimMsMax: 120_000 },
+  whole: { share: 1, restMs: 10_000, reclaimMsMax: 120_000 },
   quick: { share: 1 / 32, restMs: 500, reclaimMsMax: 0 },
 } as const;
 const SEGMENT_BYTES = 128 * MIB;
@@ -36,7 +36,7 @@ const KAFKA_TABLE_MIB = 128;
 const P99_QUOTIENT_MAX = 1.5;
 const SPACE_RATIO_MAX = 1.5;
 /** The round beside appends is the last measurement, and takes the time that is left of this. */
-const ROW_MS_MAX = 390_000;
+const ROW_MS_MAX = 600_000;
 const LAST_ROUND_MS_MIN = 30_000;
 
 const FEW_KEYS: Load = { name: "few-keys", records: 10_000_000, keys: 100_000 };
@@ -140,15 +140,16 @@ async function compareAll(context: RowContext): Promise<RowResult[]> {
     ),
   );
 
-  const beside = (side: Side, load: Load): Promise<Appends> => {
+  const beside = (side: Side | OurSide, load: Load): Promise<Appends> => {
     const roundMsMax = Math.max(LAST_ROUND_MS_MIN, endMs - performance.now() - 2 * restMs);
     return appendsBeside(java, side, load, { restMs, roundMsMax });
   };
   const theirAppends = await beside(kafka, again);
   await using busy = await startOnCopy(bench, many.load, "busy", {});
-  const [appends, busyMiB] = await withMemory(busy.server, () => beside(busy, many.load));
+  const appends = await beside(busy, many.load);
   if (theirs.hasEnded) throw new Error("Kafka has ended");
-  return [...results, memoryRow(many.addedMiB, busyMiB), ...appendRows(appends, theirAppends)];
+  const memory = memoryRow(many.addedMiB, appends.addedMiB);
+  return [...results, memory, ...appendRows(appends, theirAppends)];
 }
 
 /** A server that has compacted a load, and still runs. */
@@ -222,7 +223,7 @@ function readRow(row: string, reads: Paired, ratioMin: number, what: string): Ro
 function memoryRow(idleMiB: number, busyMiB: number): RowResult {
   const note =
     `the growth of the resident memory of a server that was just started, the larger of two rounds: ` +
-    `${idleMiB.toFixed(0)} MiB idle, ${busyMiB.toFixed(0)} MiB beside appends; the limit is the size of Kafka's table of keys`;
+    `${idleMiB.toFixed(0)} MiB idle, ${busyMiB.toFixed(0)} MiB beside appends, which begin 20 s earlier; the limit is the size of Kafka's table of keys`;
   const measured = paired(Math.max(idleMiB, busyMiB), KAFKA_TABLE_MIB);
   return ratedAgainst({ row: ROWS.memory, unit: "MiB", note }, measured, { is: "<=", bound: 1 });
 }

@@ -512,14 +512,14 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     description: "bytes per second that compaction writes; 0: no limit",
     schema: values.bytes(0),
     fallback: () => limits.compaction.bytesPerSecond,
-    fallbackText: "16MiB",
+    fallbackText: "8MiB",
   },
   compactionKeyTableBytes: {
     argument: "<size>",
     description: "memory for the keys of a partition; with less, compaction reads it more often",
     schema: values.bytes(limits.keyTableBytesLowest, limits.keyTableBytesHighest),
     fallback: () => limits.compaction.keyTableBytesMax,
-    fallbackText: "64MiB",
+    fallbackText: "48MiB",
   },
   archive: {
     argument: "<location>",
