@@ -15,7 +15,7 @@ export const APPENDS_PER_SECOND = 500;
 export const LOOK_MS = 50;
 /** Kafka would keep replaced segments for a minute. */
 const SETTINGS = { "segment.ms": `${SEGMENT_MS}`, "file.delete.delay.ms": "0" };
-const ROUND_MS_MAX = 240_000;
+const ROUND_MS_MAX = 600_000;
 
 export interface Load extends KeyedRecords {
   readonly name: string;
@@ -112,62 +112,43 @@ export async function fill(
   await sleep(SEGMENT_MS + LOOK_MS);
 }
 
-/** Turns compaction on. Returns the seconds until the round has ended, or undefined after `msMax`. */
-async function compactWithin(
-  java: CompactionDriver,
-  side: Side,
-  load: Load,
-  msMax: number,
-): Promise<number | undefined> {
-  const beganMs = performance.now();
-  await java.set(topicOf(side, load), { "cleanup.policy": "compact" });
-  const hasEnded = await waitUntil(msMax, () => side.isCompacted(load));
-  return hasEnded ? (performance.now() - beganMs) / 1_000 : undefined;
-}
-
-/** Compacts a topic of an idle server. Returns the seconds of the round. */
+/** Turns compaction on. Returns the seconds until the round has ended. */
 export async function compact(java: CompactionDriver, side: Side, load: Load): Promise<number> {
   // Otherwise records that Kafka did not fsync are written during the measurement.
   spawnSync("sync");
-  const seconds = await compactWithin(java, side, load, ROUND_MS_MAX);
-  if (seconds === undefined)
+  const beganMs = performance.now();
+  await java.set(topicOf(side, load), { "cleanup.policy": "compact" });
+  if (!(await waitUntil(ROUND_MS_MAX, () => side.isCompacted(load))))
     throw new Error(`${load.name} is not compacted after ${ROUND_MS_MAX} ms`);
-  return seconds;
+  return (performance.now() - beganMs) / 1_000;
 }
 
 export interface Appends {
-  readonly restP99Ms: number;
-  readonly roundP99Ms: number;
-  /** The growth of our server's resident memory during the round; 0 for Kafka. */
+  readonly p99Ms: number;
+  /** The growth of our server's resident memory; 0 for Kafka. */
   readonly addedMiB: number;
-  /** The duration of the round; undefined if it had not ended when the time was over. */
-  readonly seconds: number | undefined;
+  readonly seconds: number;
 }
 
-/** Appends to another topic, first at rest and then during a round. */
-export async function appendsBeside(
+/** Appends to a new topic during the work, after a warm-up. */
+export async function appendsDuring(
   java: CompactionDriver,
   side: Side | OurSide,
-  load: Load,
-  times: { readonly restMs: number; readonly roundMsMax: number },
+  { name, warmUpMs }: { readonly name: string; readonly warmUpMs: number },
+  work: () => Promise<unknown>,
 ): Promise<Appends> {
-  const topic = topicOf(side, { name: "appends" });
+  const topic = topicOf(side, { name });
   await java.create(topic, { "flush.messages": "1" });
   spawnSync("sync");
   await java.startProbe(topic, APPENDS_PER_SECOND);
-  const atRest = async (): Promise<number> => {
-    await sleep(times.restMs);
-    return percentile(await java.latencies(), 0.99);
-  };
-  // The first time only warms up.
-  await atRest();
-  const restP99Ms = await atRest();
-  const round = () => compactWithin(java, side, load, times.roundMsMax);
-  const [seconds, addedMiB] =
-    "server" in side ? await withMemory(side.server, round) : [await round(), 0];
-  const roundP99Ms = percentile(await java.latencies(), 0.99);
+  await sleep(warmUpMs);
+  await java.latencies();
+  const beganMs = performance.now();
+  const [, addedMiB] = "server" in side ? await withMemory(side.server, work) : [await work(), 0];
+  const seconds = (performance.now() - beganMs) / 1_000;
+  const p99Ms = percentile(await java.latencies(), 0.99);
   await java.endProbe();
-  return { restP99Ms, roundP99Ms, addedMiB, seconds };
+  return { p99Ms, addedMiB, seconds };
 }
 
 /** Runs the work. Also returns by how much the server's resident memory has grown at most, in MiB. */

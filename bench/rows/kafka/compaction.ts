@@ -1,5 +1,6 @@
 import { cpSync } from "node:fs";
 import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
 import type { AgentConfig } from "../../../src/agent/index.ts";
 import { CompactionDriver } from "../../peers/compaction-driver.ts";
 import { KAFKA_SETTINGS, KafkaSetup } from "../../peers/kafka.ts";
@@ -12,7 +13,7 @@ import { inPairs } from "../../support/statistics.ts";
 import type { Paired } from "../../support/statistics.ts";
 import {
   APPENDS_PER_SECOND,
-  appendsBeside,
+  appendsDuring,
   compact,
   fill,
   kafkaSide,
@@ -27,17 +28,14 @@ import type { Appends, Load, OurSide, Side } from "./compaction-rounds.ts";
 const MIB = 2 ** 20;
 /** `share`: of the records, of the keys and of a segment. A quick run does not wait for the space. */
 const SIZES = {
-  whole: { share: 1, restMs: 10_000, reclaimMsMax: 120_000 },
-  quick: { share: 1 / 32, restMs: 500, reclaimMsMax: 0 },
+  whole: { share: 1, warmUpMs: 10_000, reclaimMsMax: 120_000 },
+  quick: { share: 1 / 32, warmUpMs: 500, reclaimMsMax: 0 },
 } as const;
 const SEGMENT_BYTES = 128 * MIB;
 /** The size of Kafka's table of keys, which it allocates at its start. */
 const KAFKA_TABLE_MIB = 128;
 const P99_QUOTIENT_MAX = 1.5;
 const SPACE_RATIO_MAX = 1.5;
-/** The round beside appends is the last measurement, and takes the time that is left of this. */
-const ROW_MS_MAX = 600_000;
-const LAST_ROUND_MS_MIN = 30_000;
 
 const FEW_KEYS: Load = { name: "few-keys", records: 10_000_000, keys: 100_000 };
 const MANY_KEYS: Load = { name: "many-keys", records: 10_000_000, keys: 5_000_000 };
@@ -73,8 +71,7 @@ async function run(context: RowContext): Promise<RowResult[]> {
 }
 
 async function compareAll(context: RowContext): Promise<RowResult[]> {
-  const endMs = performance.now() + ROW_MS_MAX;
-  const { share, restMs, reclaimMsMax } = context.quick ? SIZES.quick : SIZES.whole;
+  const { share, warmUpMs, reclaimMsMax } = context.quick ? SIZES.quick : SIZES.whole;
   const scaled = (load: Load): Load => ({
     ...load,
     records: share * load.records,
@@ -140,16 +137,36 @@ async function compareAll(context: RowContext): Promise<RowResult[]> {
     ),
   );
 
-  const beside = (side: Side | OurSide, load: Load): Promise<Appends> => {
-    const roundMsMax = Math.max(LAST_ROUND_MS_MIN, endMs - performance.now() - 2 * restMs);
-    return appendsBeside(java, side, load, { restMs, roundMsMax });
-  };
-  const theirAppends = await beside(kafka, again);
-  await using busy = await startOnCopy(bench, many.load, "busy", {});
-  const appends = await beside(busy, many.load);
+  const theirAppends = await besideRound(java, again, warmUpMs, () => Promise.resolve(kafka));
+  const appends = await besideRound(java, many.load, warmUpMs, (name) =>
+    startOnCopy(bench, many.load, name, {}),
+  );
   if (theirs.hasEnded) throw new Error("Kafka has ended");
-  const memory = memoryRow(many.addedMiB, appends.addedMiB);
-  return [...results, memory, ...appendRows(appends, theirAppends)];
+  return [...results, memoryRow(many.addedMiB, appends), ...appendRows(appends, theirAppends)];
+}
+
+type Beside = Readonly<Record<"round" | "rest", Appends>>;
+
+/**
+ * Appends during a round, and then for the same time without one. They take memory of their own, and
+ * a shorter time would miss the rare stalls of the disk.
+ */
+async function besideRound(
+  java: CompactionDriver,
+  load: Load,
+  warmUpMs: number,
+  sideFor: (name: string) => Promise<Side | OurSide>,
+): Promise<Beside> {
+  const during = async (name: string, work: (side: Side) => Promise<unknown>): Promise<Appends> => {
+    const side = await sideFor(name);
+    try {
+      return await appendsDuring(java, side, { name, warmUpMs }, () => work(side));
+    } finally {
+      if ("server" in side) await side[Symbol.asyncDispose]();
+    }
+  };
+  const round = await during("round", (side) => compact(java, side, load));
+  return { round, rest: await during("rest", () => sleep(1_000 * round.seconds)) };
 }
 
 /** A server that has compacted a load, and still runs. */
@@ -220,29 +237,26 @@ function readRow(row: string, reads: Paired, ratioMin: number, what: string): Ro
   return ratedAgainst({ row, unit: "records/s", note }, reads, { is: ">=", bound: ratioMin });
 }
 
-function memoryRow(idleMiB: number, busyMiB: number): RowResult {
+function memoryRow(idleMiB: number, { round, rest }: Beside): RowResult {
   const note =
     `the growth of the resident memory of a server that was just started, the larger of two rounds: ` +
-    `${idleMiB.toFixed(0)} MiB idle, ${busyMiB.toFixed(0)} MiB beside appends, which begin 20 s earlier; the limit is the size of Kafka's table of keys`;
-  const measured = paired(Math.max(idleMiB, busyMiB), KAFKA_TABLE_MIB);
+    `${idleMiB.toFixed(0)} MiB idle, and ${round.addedMiB.toFixed(0)} MiB beside appends, less the ` +
+    `${rest.addedMiB.toFixed(0)} MiB that these add without a round; the limit is the size of Kafka's table of keys`;
+  const measured = paired(Math.max(idleMiB, round.addedMiB - rest.addedMiB), KAFKA_TABLE_MIB);
   return ratedAgainst({ row: ROWS.memory, unit: "MiB", note }, measured, { is: "<=", bound: 1 });
 }
 
-function appendRows(ours: Appends, theirs: Appends): RowResult[] {
-  const named = (row: string, { seconds }: Appends) => {
-    const duration =
-      seconds === undefined
-        ? "only the first part of the round"
-        : `a round of ${seconds.toFixed(0)} s`;
+function appendRows(ours: Beside, theirs: Beside): RowResult[] {
+  const named = (row: string, { round }: Beside) => {
     const note =
-      `one measurement: ${APPENDS_PER_SECOND} appends a second by Kafka's Java client to another topic, each ` +
-      `fsynced, during ${duration} with the default limits; the limit is the same just before the round`;
+      `one measurement: ${APPENDS_PER_SECOND} appends a second by Kafka's Java client to another topic, each fsynced, ` +
+      `during a round of ${round.seconds.toFixed(0)} s with the default limits; the limit is the same time without a round`;
     return { row, unit: "ms", note };
   };
-  const measured = paired(ours.roundP99Ms, ours.restP99Ms);
+  const measured = paired(ours.round.p99Ms, ours.rest.p99Ms);
   return [
     ratedAgainst(named(ROWS.p99, ours), measured, { is: "<=", bound: P99_QUOTIENT_MAX }),
-    told(named(ROWS.kafkaP99, theirs), theirs.roundP99Ms, theirs.restP99Ms),
+    told(named(ROWS.kafkaP99, theirs), theirs.round.p99Ms, theirs.rest.p99Ms),
   ];
 }
 
