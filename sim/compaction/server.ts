@@ -72,7 +72,7 @@ export class Server implements Companion {
   call<T>(work: (served: Served) => Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
       if (!this.machine.isUp) throw connectionEnded();
-      const end = (error: unknown): void => {
+      const end = (error: Error): void => {
         this.#calls.delete(end);
         reject(error);
       };

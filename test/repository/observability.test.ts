@@ -90,7 +90,8 @@ describe("log events in docs/monitoring.md", () => {
     .join("\n");
   const literals = new Set([...source.matchAll(/"([a-z_-]+\.[a-z-]+)"/g)].map(([, name]) => name));
   // Settings of topics have names of the same form.
-  for (const setting of ["retention.ms", "retention.bytes", "compaction.enabled"]) literals.delete(setting);
+  for (const setting of ["retention.ms", "retention.bytes", "compaction.enabled"])
+    literals.delete(setting);
   /** Event names with a variable part, such as `member.${kind}`, as patterns. */
   const patterns = [...source.matchAll(/`((?:[a-z_]+|\$\{[^}]+\})\.(?:[a-z-]+|\$\{[^}]+\}))`/g)]
     .map(([, template = ""]) => template)
