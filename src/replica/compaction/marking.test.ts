@@ -182,7 +182,7 @@ test("a table grows to its limit, and more keys take about as few passes as they
   }
 });
 
-test("keys with equal hashes are told apart", () => {
+test("keys with equal hashes do not replace each other", () => {
   // The slots of the largest table have only four bits of the hash.
   const limits = { ...LIMITS, keyTableBytesMax: 2 ** 30 };
   const records = Array.from({ length: 2_000 }, (_, n) => ({
