@@ -84,6 +84,7 @@ export async function openDataLog(
       state: producers,
       initial: clusterId === "" ? { configuration: NO_MEMBERS, vote: 0 } : alone,
       ifMissing: directory.fresh ? "make" : isShared ? "damaged" : "refuse",
+      offline: offline === true,
       segmentBytesMax: settings.segmentBytes,
       fsync: settings.fsync === "always",
       scrubBytesPerSecond: settings.scrubBytesPerSecond,

@@ -45,6 +45,7 @@ import type { Recovered, RecoveryReport } from "./recovery/recovery.ts";
 import {
   atOnce,
   changedMeanwhile,
+  hasOtherVoters,
   lossesBefore,
   lossesIn,
   RepairLock,
@@ -142,7 +143,7 @@ export class Log implements AsyncDisposable {
       options,
       hold,
       erased: new ErasedSegments({ ...parts, topicReader: this.#topicReader, log: this }),
-      endSegment: () => this.#appender.endSegment(),
+      endSegment: () => (this.#awaitsRepair ? Promise.resolve() : this.#appender.endSegment()),
       repairLock: this.#repairLock,
       space: this.#space,
       log: this,
@@ -418,6 +419,15 @@ export class Log implements AsyncDisposable {
   /** Damage in the active segment. The side state lacks the lost entries. */
   get tailDamage(): readonly DamagedRange[] {
     return lossesIn(this.#segments.active);
+  }
+
+  /**
+   * Whether the side state lacks entries that other voters have. It must not be stored then, because a
+   * repair computes it again only from the `.side` file of the active segment.
+   */
+  get #awaitsRepair(): boolean {
+    const lacksEntries = this.topics.isIncomplete && this.tailDamage.length > 0;
+    return lacksEntries && hasOtherVoters(this.hardState.configuration);
   }
 
   /**
@@ -700,21 +710,17 @@ export class Log implements AsyncDisposable {
   }
 
   async #writeClosingState(): Promise<void> {
-    if (this.#stateFile.mark?.clean === true) return;
+    if (this.#stateFile.mark?.clean === true || this.#awaitsRepair) return;
+    const { active } = this.#segments;
     try {
-      await this.#writeClean();
+      await active.writeIndexes(this.control.featureLevel);
+      await writeClosingSide(this.#options, active, this);
+      await durably(this.#stateFile.saveMark(this.#appender.markAt(active.sizeBytes, true)));
     } catch (error) {
       // Without this state, the next start reads the last segment. No data is lost.
       if (!isDiskFull(error)) throw error;
       this.#options.observer.log("warn", "log.disk-full");
     }
-  }
-
-  async #writeClean(): Promise<void> {
-    const { active } = this.#segments;
-    await active.writeIndexes(this.control.featureLevel);
-    await writeClosingSide(this.#options, active, this);
-    await durably(this.#stateFile.saveMark(this.#appender.markAt(active.sizeBytes, true)));
   }
 
   async #cut(fromIndex: number): Promise<void> {
@@ -766,9 +772,11 @@ export class Log implements AsyncDisposable {
   /** The state at the end of the active segment, after a truncation. */
   async #replay(): Promise<Control> {
     const { active } = this.#segments;
+    const wasComplete = !this.topics.isIncomplete;
     const control = await replay(active, this.#options.state);
-    if (control === undefined) {
-      throw new ProglogError("DATA_LOSS", `${active.path("side")} is damaged`);
+    // Only a start makes a replica wait for its repair. Until then it would lead or append with this state.
+    if (control === undefined || (wasComplete && this.#awaitsRepair)) {
+      throw new ProglogError("DATA_LOSS", `${active.path(control ? "log" : "side")} is damaged`);
     }
     this.#topicRetention.forgetFront();
     const last = active.end.index - 1;

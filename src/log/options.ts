@@ -29,6 +29,8 @@ export interface LogOptions {
    * - `damaged`: starts an empty log without a configuration, to be restored from other replicas.
    */
   readonly ifMissing?: "make" | "refuse" | "damaged";
+  /** Opened by a command, which takes what is left of a damaged log, and not by a server. */
+  readonly offline?: boolean;
   /** The approximate maximum size of a segment; at most 2 GiB. */
   readonly segmentBytesMax?: number;
   readonly tailCacheBytesMax?: number;
@@ -72,6 +74,7 @@ export function resolveLogOptions(options: LogOptions): ResolvedLogOptions {
     state: noSideState,
     initial: { configuration: soleVoter({ replicaId: 1, name: "local" }), vote: 1 },
     ifMissing: "make",
+    offline: false,
     segmentBytesMax: limits.segmentBytesMax,
     tailCacheBytesMax: limits.tailCacheBytesMax,
     idleFenceMs: limits.idleFenceMs,

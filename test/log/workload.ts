@@ -79,7 +79,7 @@ export function appendBatch(log: Log, values: readonly string[]): void {
 const TOPIC = "orders";
 
 /** Appends one record to the topic, and creates the topic before the first one. */
-function appendToTopic(log: Log): void {
+export function appendToTopic(log: Log): void {
   const put = (type: EntryType, payload: Uint8Array): void => {
     const [index, baseOffset, appendedAt] = [log.lastIndex + 1, log.nextOffset, log.lastAppendedAt];
     log.append({ index, term: 1, type, baseOffset, appendedAt, recordCount: 0, payload });

@@ -14,7 +14,7 @@ import { skipLostTopics } from "./lost-topics.ts";
 
 /**
  * The side and control state at the end of a segment, computed from its `.side` file and entries.
- * Undefined if the `.side` file is damaged.
+ * Undefined if the `.side` file is damaged. Lost entries are noted in the segment.
  */
 export async function replay(segment: Segment, state: SideState): Promise<Control | undefined> {
   const side = await segment.readSide();
@@ -29,6 +29,8 @@ export async function replay(segment: Segment, state: SideState): Promise<Contro
     },
   });
   await skipLostTopics(segment, damage, state);
+  const lost = damage.filter(({ fence }) => fence === undefined);
+  if (lost.length > 0) segment.noteDamage(lost);
   return control;
 }
 

@@ -33,7 +33,7 @@ import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
 import { createSegment, Segment, startOf } from "../segment/segment.ts";
 import { replay } from "./history.ts";
 import { skipLostTopics } from "./lost-topics.ts";
-import { rewriteFences } from "./repair.ts";
+import { hasOtherVoters, lossesIn, rewriteFences } from "./repair.ts";
 import { finishCut, finishInstall } from "./truncation.ts";
 
 /** The result of a recovery. All of it is durable. */
@@ -152,7 +152,7 @@ async function recoverFrom(
  */
 async function loseTail(stateFile: StateFile | undefined, { error }: Hole): Promise<void> {
   const hard = stateFile?.hard;
-  if (stateFile === undefined || hard === undefined || hard.configuration.voters.length < 2) {
+  if (stateFile === undefined || hard === undefined || !hasOtherVoters(hard.configuration)) {
     throw error;
   }
   await durably(stateFile.saveHard({ ...hard, damaged: true }));
@@ -500,21 +500,28 @@ async function activeSide(
   const rebuilt =
     link.firstIndex === 1
       ? { ...link.head, configuration, configurationIndex: 0, state: new Uint8Array(0) }
-      : await sideFromSegmentBefore(context, chain);
+      : await sideFromSegmentBefore(context, chain, configuration);
   if (rebuilt === undefined) throw unreadableSide(directory, link.firstIndex);
   await writeSide(disk, path, rebuilt);
   await durably(disk.syncDirectory(directory));
   return rebuilt;
 }
 
-/** Computes the state before a segment from the previous segment. */
+/**
+ * Computes the state before a segment from the previous segment. If that lacks entries too, the state
+ * would differ from that of other voters for good, so only commands may use it.
+ */
 async function sideFromSegmentBefore(
   { options, files }: RecoveryContext,
   chain: readonly ChainLink[],
+  configuration: Configuration,
 ): Promise<Side | undefined> {
   const before = (await sealedSegments({ options, files }, chain)).pop();
   const control = before && (await replay(before, options.state));
   if (before === undefined || control === undefined) return undefined;
+  if (lossesIn(before).length > 0 && hasOtherVoters(configuration) && !options.offline) {
+    return undefined;
+  }
   return {
     ...(chain[chain.length - 1] as ChainLink).head,
     ...control,

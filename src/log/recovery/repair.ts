@@ -1,5 +1,5 @@
 import { ProglogError } from "../../base/index.ts";
-import type { Entry } from "../../base/index.ts";
+import type { Configuration, Entry } from "../../base/index.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import { FENCE_BYTES, frameBytes, writeEntry, writeFence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
@@ -11,6 +11,11 @@ import type { Segment } from "../segment/segment.ts";
 
 /** Runs work on the active segment after all earlier work there, while nothing is appended. */
 export type InTurn = (work: () => Promise<void>) => Promise<void>;
+
+/** Whether a log has other voters, from which its lost entries come back. */
+export function hasOtherVoters({ voters }: Configuration): boolean {
+  return voters.length > 1;
+}
 
 /** For callers that do not append during a repair. */
 export const atOnce: InTurn = (work) => work();

@@ -1,0 +1,129 @@
+/** A state that lacks damaged entries must not outlast their repair. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { FaultDisk } from "../../../sim/disk/index.ts";
+import { appendToTopic, DIRECTORY, openOn, prepare } from "../../../test/log/workload.ts";
+import { ENTRY_TYPE, NO_MEMBERS, seededRandom } from "../../base/index.ts";
+import type { Entry } from "../../base/index.ts";
+import { encodeRemovals } from "../format/topic-entry.ts";
+import type { Log } from "../log.ts";
+import { segmentPath } from "../segment/segment-files.ts";
+
+const FIRST = segmentPath(DIRECTORY, 1, "log");
+const LARGE = { segmentBytesMax: 64 * 1024 };
+
+interface Filled {
+  readonly disk: FaultDisk;
+  readonly log: Log;
+  /** The topics as every replica has them. */
+  readonly topics: Uint8Array;
+  readonly entries: readonly Entry[];
+}
+
+/** A committed log with 12 records of a topic, of which the first one is erased. */
+async function filled(voterCount: number, options = LARGE): Promise<Filled> {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await prepare(disk);
+  const voters = Array.from({ length: voterCount }, (_, at) => ({
+    replicaId: at + 1,
+    name: `server-${at}`,
+  }));
+  const initial = { configuration: { ...NO_MEMBERS, voters }, vote: 1 };
+  const log = await openOn(disk, { ...options, initial });
+  for (let count = 0; count < 12; count++) {
+    appendToTopic(log);
+    if (count === 0) eraseFirst(log);
+    await log.sync();
+    log.setCommitIndex(log.lastIndex);
+  }
+  const entries = await log.readEntries(1, { maxBytes: 1e6, toIndex: log.lastIndex });
+  return { disk, log, entries, topics: log.topics.encode() };
+}
+
+function eraseFirst(log: Log): void {
+  const topicId = log.topics.named("orders")?.id ?? assert.fail();
+  log.append({
+    index: log.lastIndex + 1,
+    term: 1,
+    type: ENTRY_TYPE.removal,
+    baseOffset: log.nextOffset,
+    appendedAt: log.lastAppendedAt,
+    recordCount: 0,
+    payload: encodeRemovals([], [{ topicId, partition: 0, from: 0, to: 1 }]),
+  });
+}
+
+function damageRecord(disk: FaultDisk): FaultDisk {
+  disk.medium.flipBit(FIRST, Buffer.from(disk.medium.bytes(FIRST)).indexOf("order 2") * 8);
+  return disk;
+}
+
+async function assertRepairable(log: Log, { entries, topics }: Filled): Promise<void> {
+  assert.equal(log.tailDamage.length, 1);
+  await log.repair((from, to) => Promise.resolve(entries.slice(from - 1, to)), log.lastIndex);
+  assert.deepEqual(log.topics.encode(), topics);
+}
+
+test("an erasure does not end a damaged segment before its repair", async () => {
+  const before = await filled(3);
+  const log = await openOn(damageRecord(before.disk.kill()), LARGE);
+  log.setCommitIndex(log.lastIndex);
+  await log.reclaim();
+  await assertRepairable(log, before);
+  await log.reclaim();
+  assert.equal(log.reclaimStatus.pendingErasures, 0);
+});
+
+test("a clean stop before the repair does not hide the damage from the next start", async () => {
+  const before = await filled(3);
+  const disk = damageRecord(before.disk.kill());
+  await (await openOn(disk, LARGE)).close();
+  await assertRepairable(await openOn(disk, LARGE), before);
+});
+
+test("a truncation that finds damage stops the log, and the next start can repair it", async () => {
+  const before = await filled(3);
+  const { disk, log } = before;
+  appendToTopic(log);
+  await log.sync();
+  damageRecord(disk);
+  await assert.rejects(log.truncateBack(log.lastIndex), {
+    code: "STORAGE_FAILED",
+    message: /1\.log is damaged/,
+  });
+  await log.close();
+  await assertRepairable(await openOn(disk, LARGE), before);
+});
+
+test("a sole voter continues behind damage, and stops cleanly", async () => {
+  const { disk, log } = await filled(1);
+  appendToTopic(log);
+  await log.sync();
+  damageRecord(disk);
+  await log.truncateBack(log.lastIndex);
+  assert.equal(log.tailDamage.length, 1);
+  await log.close();
+  assert.equal((await openOn(disk, LARGE)).recovery.clean, true);
+});
+
+test("a last .side that only a damaged segment could replace stops a voter, but no command", async () => {
+  const damaged = async (voterCount: number): Promise<FaultDisk> => {
+    const { disk, log } = await filled(voterCount, { segmentBytesMax: 2_000 });
+    assert.equal(log.segmentCount, 2);
+    const next = damageRecord(disk.kill());
+    const sides = next.medium.names(DIRECTORY).filter((name) => name.endsWith(".side"));
+    const path = `${DIRECTORY}/${sides.toSorted().at(-1) ?? ""}`;
+    next.medium.flipBit(path, next.medium.bytes(path).length * 8 - 1);
+    return next;
+  };
+  await assert.rejects(openOn(await damaged(3)), {
+    code: "DATA_LOSS",
+    message: /\.side is damaged and cannot be rebuilt/,
+  });
+  for (const log of [
+    await openOn(await damaged(3), { offline: true }),
+    await openOn(await damaged(1)),
+  ]) {
+    assert.equal(log.topics.named("orders")?.partitions[0]?.nextOffset, 12);
+  }
+});
