@@ -8,6 +8,7 @@ import { test } from "node:test";
 import fc from "fast-check";
 import { LogServer } from "../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../test/support/memory-commit-log.ts";
+import { freePort } from "../../test/system/support/ports.ts";
 import { LOG_METHODS } from "../api/index.ts";
 import { RequestMeter } from "./open-call.ts";
 
@@ -31,13 +32,8 @@ test("clients of the internal and the external port get different addresses, eve
   const external = createServer((socket) => server.grpc.accept(socket)).listen(0, "127.0.0.1");
   await once(external, "listening");
   externalPort = (external.address() as AddressInfo).port;
-  // Lets the system choose a free port, which both connections then use.
-  const probe = connect({ port: server.port, host: "127.0.0.1", localPort: 0 });
-  await once(probe, "connect");
-  const { localPort } = probe;
-  assert.ok(localPort !== undefined);
-  probe.resetAndDestroy();
-  await once(probe, "close");
+  // Not a port that the system chooses: it gives those to other connections too, and then refuses the bind.
+  const localPort = await freePort();
   const sessions = [server.port, externalPort].map((port) =>
     connectHttp2("http://localhost", {
       createConnection: () => connect({ port, host: "127.0.0.1", localPort }),

@@ -3,6 +3,7 @@ import { copyFile, mkdir, mkdtemp, readdir, readFile, rm } from "node:fs/promise
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { ManualClock } from "../../test/log/manual-clock.ts";
 import { decodeBatch, encodeBatch, ENTRY_TYPE, stampBatch } from "../base/index.ts";
 import type { Entry } from "../base/index.ts";
 import { realDisk } from "./disk/real-disk.ts";
@@ -106,7 +107,8 @@ test("records are read back after a clean stop, over many segments", () =>
 test("a log that was not closed is scanned, and appends continue", () =>
   withDirectory(async (directory) => {
     const values = numbered(100);
-    const first = await open(directory, { segmentBytesMax: 4096 });
+    // Its clock stands still, so that it writes no idle fence into the file of the next log.
+    const first = await open(directory, { segmentBytesMax: 4096, clock: new ManualClock() });
     await fill(first, values);
     const log = await open(directory, { segmentBytesMax: 4096, tailCacheBytesMax: 0 });
     assert.equal(log.recovery.clean, false);

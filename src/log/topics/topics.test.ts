@@ -3,6 +3,7 @@ import { cp, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from "node:fs/pr
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { ManualClock } from "../../../test/log/manual-clock.ts";
 import { decodeBatch, encodeBatch, ENTRY_TYPE, putU32, stampBatch } from "../../base/index.ts";
 import type { EntryType } from "../../base/index.ts";
 import type { Disk } from "../disk/disk.ts";
@@ -173,7 +174,8 @@ for (const { valueBytes, othersBytes } of [
 
 test("a log that was not closed has all topics, and so has one without its index files", () =>
   withDirectory(async (directory) => {
-    const first = await open(directory);
+    // Its clock stands still, so that it writes no idle fence into the file of the next log.
+    const first = await open(directory, { clock: new ManualClock() });
     const expected = await fill(first);
     const log = await open(directory);
     assert.equal(log.recovery.clean, false);
