@@ -60,3 +60,4 @@ export { Replica } from "./replica.ts";
 export type { RetentionRule } from "./retention.ts";
 export type { ReplicaTransactions } from "./transactions/replica-transactions.ts";
 export { needsUpgrade } from "./appends/topic-rules.ts";
+export type { OlderServer, OlderServers } from "./appends/topic-rules.ts";

@@ -10,6 +10,7 @@ import type {
 } from "../base/index.ts";
 import type { EntrySource } from "../log/index.ts";
 import type { ReplicaId, RoleName } from "../raft/index.ts";
+import type { OlderServers } from "./appends/topic-rules.ts";
 import type { CompactionOptions } from "./compaction/options.ts";
 import type { Peers, ReplicaLog } from "./dependencies.ts";
 import type { ProducerTable } from "./producers/producers.ts";
@@ -87,10 +88,10 @@ export interface ReplicaOptions {
   readonly describePeer?:
     ((member: ConfigurationMember) => PeerDescription | undefined) | undefined;
   /**
-   * The names of servers whose version does not support a feature level. As long as there are some,
-   * the log is not raised to it. Default: none.
+   * The servers whose version may not support a feature level. As long as there are some, the log is
+   * not raised to it. Default: none.
    */
-  readonly olderServers?: ((level: number) => readonly string[]) | undefined;
+  readonly olderServers?: OlderServers | undefined;
   /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate?: InflateInPieces | undefined;
   readonly clock?: Clock | undefined;

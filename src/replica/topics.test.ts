@@ -91,7 +91,7 @@ test("topics are refused as long as a server does not know them, which is named"
       }
       assert.equal(log.control.featureLevel, 0);
     },
-    { olderServers: () => ["two"] },
+    { olderServers: () => [{ name: "two", hasAnswered: true }] },
   ));
 
 test("the topic of consumers raises the feature level once all servers support it", () => {
@@ -110,7 +110,7 @@ test("the topic of consumers raises the feature level once all servers support i
       assert.equal(log.control.featureLevel, 2);
       assert.ok(isInternalName(CONSUMERS_TOPIC, replica.topicTable));
     },
-    { olderServers: (level) => (level > olderLevel ? ["two"] : []) },
+    { olderServers: (level) => (level > olderLevel ? [{ name: "two", hasAnswered: true }] : []) },
   );
 });
 

@@ -422,7 +422,7 @@ test("damage stops the round, because a copy would hide it", async () => {
 });
 
 test("rounds wait until all servers support them", async () => {
-  let older = ["two"];
+  let older = [{ name: "two", hasAnswered: true }];
   await using rig = await Rig.start({
     olderServers: (level) => (level < COMPACTION_LEVEL ? [] : older),
   });

@@ -5,7 +5,7 @@ import { FEATURE_LEVEL_MAX, membersOf, NO_MEMBERS, ProglogError } from "../../ba
 import type { ConfigurationMember, Observer } from "../../base/index.ts";
 import { logWire } from "../../log/index.ts";
 import type { DataDirectory } from "../../log/index.ts";
-import type { Peers, Replica } from "../../replica/index.ts";
+import type { OlderServer, Peers, Replica } from "../../replica/index.ts";
 import {
   dialPlain,
   PEER_SERVER_NAME,
@@ -121,12 +121,12 @@ export class Links implements AsyncDisposable {
   }
 
   /** The members that have not said yet that their version supports a feature level. */
-  below(level: number): readonly string[] {
+  below(level: number): readonly OlderServer[] {
     const { replicaId: own } = this.#directory.meta;
     return membersOf(this.#replica?.status.configuration ?? NO_MEMBERS)
       .filter(({ replicaId }) => replicaId !== own)
       .filter(({ replicaId }) => (this.#levels.get(replicaId) ?? 0) < level)
-      .map(({ name }) => name);
+      .map(({ name, replicaId }) => ({ name, hasAnswered: this.#levels.has(replicaId) }));
   }
 
   /** Closes the connections that a replica has opened to this server. */

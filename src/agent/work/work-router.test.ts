@@ -79,7 +79,7 @@ function setUp({ isLeaderOld = false, hasUsersTopic = false } = {}) {
       },
       consumers,
       appendDrain: { enter: () => undefined, leave: () => undefined },
-      olderServers: () => ["c"],
+      olderServers: () => [{ name: "c", hasAnswered: true }],
       clock,
     };
     return new WorkRouter(deps as unknown as WorkRouterDeps);

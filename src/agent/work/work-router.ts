@@ -8,7 +8,7 @@ import {
 import type { Clock, WorkRequest, WorkResponse } from "../../base/index.ts";
 import { checkWorkRequest } from "../../consumers/index.ts";
 import { needsUpgrade } from "../../replica/index.ts";
-import type { AppendGate, Replica } from "../../replica/index.ts";
+import type { AppendGate, OlderServers, Replica } from "../../replica/index.ts";
 import { isPoll } from "../../service/index.ts";
 import type { Topics, WorkCaller, WorkControl } from "../../service/index.ts";
 import type { PeerCalls } from "../../transport/index.ts";
@@ -26,8 +26,7 @@ export interface WorkRouterDeps {
   readonly consumers: WorkControl;
   /** Completes forwarded calls before this server is removed. */
   readonly appendDrain: AppendGate;
-  /** The names of the servers that have not said that they support a feature level. */
-  readonly olderServers: (level: number) => readonly string[];
+  readonly olderServers: OlderServers;
   readonly clock: Clock;
 }
 
@@ -131,8 +130,8 @@ export class WorkRouter implements WorkControl {
       });
     } catch (caught) {
       if (ProglogError.from(caught).code !== "UNKNOWN_METHOD") throw caught;
-      const older = new Set([leaderName, ...olderServers(CONSUMERS_LEVEL)]);
-      throw needsUpgrade(CONSUMERS_LEVEL, [...older]);
+      const others = olderServers(CONSUMERS_LEVEL).map(({ name }) => name);
+      throw needsUpgrade(CONSUMERS_LEVEL, [...new Set([leaderName, ...others])]);
     }
   }
 

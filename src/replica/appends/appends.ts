@@ -59,6 +59,7 @@ import type {
 } from "./proposals.ts";
 import { Refusals } from "./refusals.ts";
 import { TopicCreators } from "./topic-creators.ts";
+import type { OlderServers } from "./topic-rules.ts";
 import { AppendTraces } from "./traces.ts";
 
 const OUTCOME = labelsBy("outcome");
@@ -73,7 +74,7 @@ export interface AppendsDeps {
   /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate: InflateInPieces | undefined;
   /** The names of servers whose version does not know topics. */
-  readonly olderServers: (level: number) => readonly string[];
+  readonly olderServers: OlderServers;
   /** Name and address of the leader, for clients that contacted another server. */
   readonly leader: () => { readonly name: string; readonly rpcAddress: string } | undefined;
 }

@@ -21,8 +21,14 @@ import type { CompactionContent } from "./compaction-rules.ts";
 import type { Proposal, RemovalContent } from "./proposals.ts";
 import type { TopicCreators } from "./topic-creators.ts";
 
-/** The names of the servers that have not said that their version supports a feature level. */
-export type OlderServers = (level: number) => readonly string[];
+export interface OlderServer {
+  readonly name: string;
+  /** False if it has not named any level to this process, so that it may well be new enough. */
+  readonly hasAnswered: boolean;
+}
+
+/** The servers that have not said that their version supports a feature level. */
+export type OlderServers = (level: number) => readonly OlderServer[];
 
 export type CleanupContent = RemovalContent | CompactionContent;
 
@@ -179,7 +185,10 @@ export function levelRefusal(
   { log, olderServers }: Pick<TopicRulesDeps, "log" | "olderServers">,
 ): ProglogError | undefined {
   const older = log.control.featureLevel < level ? olderServers(level) : [];
-  return older.length === 0 ? undefined : needsUpgrade(level, older);
+  if (older.length === 0) return undefined;
+  const names = older.map(({ name }) => name);
+  const isTooOld = older.some(({ hasAnswered }) => hasAnswered);
+  return isTooOld ? needsUpgrade(level, names) : needsAnswer(level, names);
 }
 
 function needsPartitions({ topic, partition }: AppendTarget): ProglogError {
@@ -197,13 +206,26 @@ const FEATURES: Readonly<Record<number, string>> = {
   [COMPACTION_LEVEL]: "rounds of compaction",
 };
 
-/** A feature is refused as long as a server would not understand it. */
-export function needsUpgrade(level: number, names: readonly string[]): ProglogError {
-  const feature = FEATURES[level] ?? "newer features";
+function featureOf(level: number): string {
+  return FEATURES[level] ?? "newer features";
+}
+
+/** It can be repeated: the servers may only be starting. */
+function needsAnswer(level: number, names: readonly string[]): ProglogError {
   const servers = names.toSorted();
   return new ProglogError(
     "UNAVAILABLE",
-    `${feature} need a newer version of proglog on ${servers.join(", ")}: upgrade all servers first`,
+    `the first use of ${featureOf(level)} needs the version of every server, and there is no answer from ${servers.join(", ")}: start it, or remove it from the cluster`,
+    { details: { servers: servers.join(",") }, notAppended: true },
+  );
+}
+
+/** A feature is refused as long as a server would not understand it. */
+export function needsUpgrade(level: number, names: readonly string[]): ProglogError {
+  const servers = names.toSorted();
+  return new ProglogError(
+    "UNAVAILABLE",
+    `${featureOf(level)} need a newer version of proglog on ${servers.join(", ")}: upgrade all servers first`,
     { details: { servers: servers.join(","), retryable: "false" }, notAppended: true },
   );
 }

@@ -393,7 +393,7 @@ test("after a failed write, a sole voter aborts an expired transaction without a
 
 for (const use of ["a transactional id", "a gap batch"]) {
   test(`${use} raises the feature level, once all servers support it`, () => {
-    let older = ["two"];
+    let older = [{ name: "two", hasAnswered: true }];
     return withTopics(
       async (replica) => {
         const attempt = (): Promise<unknown> =>

@@ -25,6 +25,9 @@ export function overviewTests(): void {
     });
     const first = await cluster.leader();
     const own = (first + 1) % 3;
+    // The first topic needs all servers.
+    await using creator = cluster.only(first);
+    await creator.createTopic("early");
     await using visitor = await visit(`http://${cluster.addresses[own] ?? ""}/`);
     const { page } = visitor;
     await untilFigure(page, "Leader", `server-${first}`);
@@ -46,7 +49,7 @@ export function overviewTests(): void {
     await page.getByText(OUTAGE).waitFor({ state: "hidden" });
     await using client = cluster.only(await cluster.leader());
     await client.createTopic("later", { partitions: 7 });
-    await untilFigure(page, "Partitions", "8");
+    await untilFigure(page, "Partitions", "9");
     assert.equal(await page.evaluate("window.isSameDocument"), true);
   });
 
