@@ -41,7 +41,8 @@ export async function verify(context: Context, directory: string): Promise<numbe
   } else {
     for (const { file, position, endPosition, fromOffset, toOffset } of damage) {
       const lost = `offsets ${fromOffset} to ${toOffset - 1} are lost`;
-      const what = toOffset > fromOffset ? lost : "no record is lost";
+      const none = topicGaps.length === 0 ? "no record is lost" : "no record of default is lost";
+      const what = toOffset > fromOffset ? lost : none;
       out.line(`${file}: bytes ${position} to ${endPosition} are damaged: ${what}`);
     }
     for (const { topic, partition, fromOffset, toOffset } of topicGaps) {
