@@ -188,8 +188,8 @@ function errorCodeOf(caught: unknown, call: KafkaCall, fencedSince: number): num
   const error = ProglogError.from(caught);
   if (transactionRefusalOf(error) === "old-connection") throw error;
   const errorCode = coordinatorErrorOf(error);
-  // Clients show this error as a missing permission.
-  if (errorCode === KAFKA_ERROR.transactionalIdDenied) {
+  // Clients show only a missing permission, or a coordinator that is not available.
+  if (errorCode === KAFKA_ERROR.transactionalIdDenied || "servers" in error.details) {
     call.services.observer.log("warn", "kafka.transactions-refused", { reason: error.message });
   }
   const isFenced = errorCode === KAFKA_ERROR.invalidProducerEpoch && call.version >= fencedSince;

@@ -241,7 +241,7 @@ export class Decider {
     { term, appendedAt, admission }: DecisionRound,
   ): TransactionStep | ProglogError {
     const tooEarly = asked.kind !== "abort" && this.#topics.refusalOf(TRANSACTIONS_LEVEL);
-    if (tooEarly) return refusal("older-servers", tooEarly.message);
+    if (tooEarly) return tooEarly.retryable ? tooEarly : refusal("older-servers", tooEarly.message);
     const index = this.#lastIndex + (this.#log.control.featureLevel < TRANSACTIONS_LEVEL ? 2 : 1);
     try {
       const step = this.#transactions.decide(asked, subject, { index, term, appendedAt });

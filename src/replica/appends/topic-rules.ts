@@ -215,7 +215,7 @@ function needsAnswer(level: number, names: readonly string[]): ProglogError {
   const servers = names.toSorted();
   return new ProglogError(
     "UNAVAILABLE",
-    `the first use of ${featureOf(level)} needs the version of every server, and there is no answer from ${servers.join(", ")}: start it, or remove it from the cluster`,
+    `the first use of ${featureOf(level)} needs the version of every server, and there is no answer from ${servers.join(", ")}: start or remove the absent servers`,
     { details: { servers: servers.join(",") }, notAppended: true },
   );
 }
