@@ -207,6 +207,7 @@ export class ReplicaMachine extends DiskMachine {
       clock,
       random,
       state: producers,
+      replicaId: this.replicaId,
       initial: { configuration: this.#initial, vote: 0 },
       scrubBytesPerSecond: 256 * 1024,
       freeBytesMin: 0,

@@ -36,6 +36,8 @@ export interface DataLogOptions {
   readonly readOnly?: boolean | undefined;
   /** Opened by a command, not by a server: the directory may belong to any user. */
   readonly offline?: boolean | undefined;
+  /** See `LogOptions`. */
+  readonly salvages?: boolean | undefined;
   readonly ports?: AgentPorts | undefined;
 }
 
@@ -84,7 +86,8 @@ export async function openDataLog(
       state: producers,
       initial: clusterId === "" ? { configuration: NO_MEMBERS, vote: 0 } : alone,
       ifMissing: directory.fresh ? "make" : isShared ? "damaged" : "refuse",
-      offline: offline === true,
+      replicaId,
+      salvages: readOnly || options.salvages === true,
       segmentBytesMax: settings.segmentBytes,
       fsync: settings.fsync === "always",
       scrubBytesPerSecond: settings.scrubBytesPerSecond,

@@ -24,7 +24,7 @@ export async function recoverDataLog(dataDir: string, observer?: Observer): Prom
   const settings = { dataDir, nodeName: "", clusterName: "", fsync: "always" } as const;
   const sizes = { segmentBytes: limits.segmentBytesMax, scrubBytesPerSecond: 0 };
   // With `hasOthers`, lost data is marked as damaged instead of being an error.
-  const options = { mustExist: true, hasOthers: true, offline: true, observer };
+  const options = { mustExist: true, hasOthers: true, offline: true, salvages: true, observer };
   await using data = await openDataLog({ ...settings, ...sizes }, options);
   const { directory, log } = data;
   const { name, replicaId } = directory.meta;

@@ -33,6 +33,12 @@ export function soleVoter(member: ConfigurationMember): Configuration {
   };
 }
 
+/** Whether a replica commits without any other one. */
+export function isSoleVoter(configuration: Configuration, replicaId: number): boolean {
+  const { voters, votersOutgoing } = configuration;
+  return voters.length === 1 && votersOutgoing.length === 0 && voters[0]?.replicaId === replicaId;
+}
+
 /**
  * The configuration of a replica that waits to be added to a cluster, or that has lost all data.
  */

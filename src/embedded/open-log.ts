@@ -22,7 +22,7 @@ import { EmbeddedWriter } from "./writer.ts";
 
 export interface OpenLogOptions extends Omit<
   LogOptions,
-  "directory" | "state" | "initial" | "ifMissing" | "offline"
+  "directory" | "state" | "initial" | "ifMissing" | "replicaId" | "salvages"
 > {
   /** Delete old segments as long as at least this many bytes remain; 0 keeps everything. */
   readonly retentionBytes?: number;

@@ -45,9 +45,10 @@ import type { Recovered, RecoveryReport } from "./recovery/recovery.ts";
 import {
   atOnce,
   changedMeanwhile,
-  hasOtherVoters,
+  isShared,
   lossesBefore,
   lossesIn,
+  needsRestart,
   RepairLock,
   Rebuild,
   refusalOf,
@@ -143,7 +144,8 @@ export class Log implements AsyncDisposable {
       options,
       hold,
       erased: new ErasedSegments({ ...parts, topicReader: this.#topicReader, log: this }),
-      endSegment: () => (this.#awaitsRepair ? Promise.resolve() : this.#appender.endSegment()),
+      awaitsRepair: () => this.#awaitsRepair,
+      endSegment: () => this.#appender.endSegment(),
       repairLock: this.#repairLock,
       space: this.#space,
       log: this,
@@ -422,12 +424,12 @@ export class Log implements AsyncDisposable {
   }
 
   /**
-   * Whether the side state lacks entries that other voters have. It must not be stored then, because a
+   * Whether the side state lacks entries that other replicas have. It must not be stored then, because a
    * repair computes it again only from the `.side` file of the active segment.
    */
   get #awaitsRepair(): boolean {
     const lacksEntries = this.topics.isIncomplete && this.tailDamage.length > 0;
-    return lacksEntries && hasOtherVoters(this.hardState.configuration);
+    return lacksEntries && isShared(this.hardState.configuration, this.#options);
   }
 
   /**
@@ -772,12 +774,11 @@ export class Log implements AsyncDisposable {
   /** The state at the end of the active segment, after a truncation. */
   async #replay(): Promise<Control> {
     const { active } = this.#segments;
-    const wasComplete = !this.topics.isIncomplete;
     const control = await replay(active, this.#options.state);
-    // Only a start makes a replica wait for its repair. Until then it would lead or append with this state.
-    if (control === undefined || (wasComplete && this.#awaitsRepair)) {
-      throw new ProglogError("DATA_LOSS", `${active.path(control ? "log" : "side")} is damaged`);
+    if (control === undefined) {
+      throw new ProglogError("DATA_LOSS", `${active.path("side")} is damaged`);
     }
+    if (this.#awaitsRepair) throw needsRestart(active);
     this.#topicRetention.forgetFront();
     const last = active.end.index - 1;
     // In a log without replicas, everything counts as committed, and can be truncated.

@@ -29,8 +29,10 @@ export interface LogOptions {
    * - `damaged`: starts an empty log without a configuration, to be restored from other replicas.
    */
   readonly ifMissing?: "make" | "refuse" | "damaged";
-  /** Opened by a command, which takes what is left of a damaged log, and not by a server. */
-  readonly offline?: boolean;
+  /** The replica that opens the log. Default: its first voter. */
+  readonly replicaId?: number;
+  /** Opens a damaged log also if its state then differs from that of other replicas for good. */
+  readonly salvages?: boolean;
   /** The approximate maximum size of a segment; at most 2 GiB. */
   readonly segmentBytesMax?: number;
   readonly tailCacheBytesMax?: number;
@@ -74,7 +76,8 @@ export function resolveLogOptions(options: LogOptions): ResolvedLogOptions {
     state: noSideState,
     initial: { configuration: soleVoter({ replicaId: 1, name: "local" }), vote: 1 },
     ifMissing: "make",
-    offline: false,
+    replicaId: 0,
+    salvages: false,
     segmentBytesMax: limits.segmentBytesMax,
     tailCacheBytesMax: limits.tailCacheBytesMax,
     idleFenceMs: limits.idleFenceMs,

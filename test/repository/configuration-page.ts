@@ -102,7 +102,7 @@ const EXIT_MEANINGS: Readonly<Record<keyof typeof EXIT, string>> = {
     "any other error, such as a deleted log at the start of a server; also a second SIGINT or SIGTERM",
   usage: "unknown command or option, or an invalid argument",
   taken: "a port or the data directory is in use",
-  disk: "a write or an fsync failed, or standard output cannot be written",
+  disk: "a write or an fsync failed, a truncation found damage, or standard output cannot be written",
   removed: "this server was removed from its cluster",
   configuration: "an invalid setting, an unusable file, or a data directory of an unknown format",
   hangup: "ended by SIGHUP",

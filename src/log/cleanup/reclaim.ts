@@ -33,6 +33,8 @@ export interface ReclaimDeps {
   readonly repairLock: RepairLock;
   readonly space: SpaceGuard;
   readonly log: { readonly control: Control; readonly lowestOffset: number };
+  /** Whether the active segment must not end before its repair. */
+  readonly awaitsRepair: () => boolean;
   /** Ends the active segment, so that it can be rewritten. */
   readonly endSegment: () => Promise<void>;
   /** Makes everything durable that was written. */
@@ -205,6 +207,10 @@ export class Reclaim {
       this.#isErasing = false;
       this.#nextErasingAt = begunAt + limits.erasingPauseMs;
       return false;
+    }
+    if (segment === segments.active && this.#deps.awaitsRepair()) {
+      erased.failed(segment);
+      return true;
     }
     if (segment === segments.active) await endSegment();
     const next = segments.after(segment);

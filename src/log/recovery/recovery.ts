@@ -33,7 +33,7 @@ import type { FoundFiles, FoundSegment } from "../segment/segment-files.ts";
 import { createSegment, Segment, startOf } from "../segment/segment.ts";
 import { replay } from "./history.ts";
 import { skipLostTopics } from "./lost-topics.ts";
-import { hasOtherVoters, lossesIn, rewriteFences } from "./repair.ts";
+import { isShared, lossesIn, rewriteFences } from "./repair.ts";
 import { finishCut, finishInstall } from "./truncation.ts";
 
 /** The result of a recovery. All of it is durable. */
@@ -152,7 +152,7 @@ async function recoverFrom(
  */
 async function loseTail(stateFile: StateFile | undefined, { error }: Hole): Promise<void> {
   const hard = stateFile?.hard;
-  if (stateFile === undefined || hard === undefined || !hasOtherVoters(hard.configuration)) {
+  if (stateFile === undefined || hard === undefined || hard.configuration.voters.length < 2) {
     throw error;
   }
   await durably(stateFile.saveHard({ ...hard, damaged: true }));
@@ -509,7 +509,7 @@ async function activeSide(
 
 /**
  * Computes the state before a segment from the previous segment. If that lacks entries too, the state
- * would differ from that of other voters for good, so only commands may use it.
+ * would differ from that of other replicas for good.
  */
 async function sideFromSegmentBefore(
   { options, files }: RecoveryContext,
@@ -519,8 +519,10 @@ async function sideFromSegmentBefore(
   const before = (await sealedSegments({ options, files }, chain)).pop();
   const control = before && (await replay(before, options.state));
   if (before === undefined || control === undefined) return undefined;
-  if (lossesIn(before).length > 0 && hasOtherVoters(configuration) && !options.offline) {
-    return undefined;
+  if (lossesIn(before).length > 0 && isShared(configuration, options) && !options.salvages) {
+    const file = before.path("log");
+    const message = `${file} and the .side file after it are both damaged: replace this server`;
+    throw new ProglogError("DATA_LOSS", message, { details: { file } });
   }
   return {
     ...(chain[chain.length - 1] as ChainLink).head,

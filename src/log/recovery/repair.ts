@@ -1,8 +1,9 @@
-import { ProglogError } from "../../base/index.ts";
+import { isSoleVoter, ProglogError } from "../../base/index.ts";
 import type { Configuration, Entry } from "../../base/index.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
 import { FENCE_BYTES, frameBytes, writeEntry, writeFence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
+import type { ResolvedLogOptions } from "../options.ts";
 import { Replacement } from "../segment/replacement.ts";
 import type { CheckedFile } from "../segment/replacement.ts";
 import { cursorAfter } from "../segment/scan.ts";
@@ -12,9 +13,9 @@ import type { Segment } from "../segment/segment.ts";
 /** Runs work on the active segment after all earlier work there, while nothing is appended. */
 export type InTurn = (work: () => Promise<void>) => Promise<void>;
 
-/** Whether a log has other voters, from which its lost entries come back. */
-export function hasOtherVoters({ voters }: Configuration): boolean {
-  return voters.length > 1;
+/** Whether other replicas have the log, so that its lost entries come back. */
+export function isShared(configuration: Configuration, { replicaId }: ResolvedLogOptions): boolean {
+  return !isSoleVoter(configuration, replicaId || (configuration.voters[0]?.replicaId ?? 0));
 }
 
 /** For callers that do not append during a repair. */
@@ -236,6 +237,13 @@ function follows(entry: Entry, cursor: Cursor): boolean {
 export function refusalOf(error: unknown): { readonly refusal: unknown } {
   if (error instanceof ProglogError && error.code === "STORAGE_FAILED") throw error;
   return { refusal: error };
+}
+
+/** Only a start makes a replica wait for its repair. It would lead or append with a wrong state. */
+export function needsRestart(segment: Segment): ProglogError {
+  const file = segment.path("log");
+  const message = `${file} is damaged: restart the server, so that the others repair it`;
+  return new ProglogError("DATA_LOSS", message, { details: { file } });
 }
 
 function lost(segment: Segment, why: string): ProglogError {

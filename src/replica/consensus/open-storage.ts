@@ -1,4 +1,4 @@
-import { ProglogError, withFields } from "../../base/index.ts";
+import { isSoleVoter, ProglogError, withFields } from "../../base/index.ts";
 import type { Configuration } from "../../base/index.ts";
 import type { DamagedRange } from "../../log/index.ts";
 import type { InitialState, ReplicaId } from "../../raft/index.ts";
@@ -68,11 +68,6 @@ function firstState(log: ReplicaLog, hard: HardStateKeeper, replicaId: ReplicaId
 export function initialState(hard: HardStateKeeper, commit: number): InitialState {
   const { term, vote, configuration, configurationIndex } = hard.wanted;
   return { hardState: { term, vote, commit }, configuration, configurationIndex };
-}
-
-export function isSoleVoter(configuration: Configuration, replicaId: ReplicaId): boolean {
-  const { voters, votersOutgoing } = configuration;
-  return voters.length === 1 && votersOutgoing.length === 0 && voters[0]?.replicaId === replicaId;
 }
 
 /** Whether the replica is the only voter and there are no learners. */
