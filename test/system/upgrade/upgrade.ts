@@ -6,7 +6,7 @@ import { installOffline } from "../../support/package.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { root } from "../../support/root.ts";
 import { Acks } from "../support/acks.ts";
-import { MAIN } from "../support/agent.ts";
+import { MAIN, proglog } from "../support/agent.ts";
 import type { ClusterProcesses } from "../support/cluster.ts";
 
 /** The compiled programs of a version. */
@@ -18,6 +18,8 @@ export interface Version {
   /** The flags of its servers that other versions do not know. */
   readonly flags?: readonly string[];
 }
+
+const EXPLAINING_LINES = 10;
 
 export const PRESENT: Version = { main: MAIN, client: join(root, "dist", "client", "index.js") };
 
@@ -41,13 +43,30 @@ export async function replaceAll(
   const leader = await cluster.leader();
   const rest = [...[...cluster.addresses.keys()].filter((at) => at !== leader), leader];
   for (let at = rest.shift(); at !== undefined; at = rest.shift()) {
-    await progress();
+    await explained(cluster, progress);
     assert.equal(await cluster.end(at, "SIGTERM"), 0);
     cluster.install(at, version.main, version.flags);
     await cluster.run(at);
     await check(at, rest);
   }
-  await progress();
+  await explained(cluster, progress);
+}
+
+/** If the clients hang, the error has the status and the last output of each server. */
+async function explained(
+  cluster: ClusterProcesses,
+  progress: () => Promise<unknown>,
+): Promise<void> {
+  try {
+    await progress();
+  } catch (cause) {
+    const states = cluster.addresses.map(async (address, at) => {
+      const status = await proglog(address, "cluster", "status").catch(String);
+      const output = cluster.server(at).stderr.trimEnd().split("\n").slice(-EXPLAINING_LINES);
+      return [`server-${at} at ${address}:`, status, ...output].join("\n");
+    });
+    throw new Error([String(cause), ...(await Promise.all(states))].join("\n"), { cause });
+  }
 }
 
 const PATIENCE_MS = 60_000;
