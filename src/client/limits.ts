@@ -17,6 +17,8 @@ export const workStreamIdleMs = 100;
 export const grpcAnswerBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** A unary call of a client, including all attempts. */
 export const callTimeoutMs = 30_000;
+/** However short that limit is, a reader at the end of a partition asks other servers no more often. */
+export const followSilenceMsMin = 250;
 /** Concurrent calls of a client. All of them fail if the connection is lost. */
 export const clientCallsMax = 1_000;
 /** Partitions whose last own append a client remembers, so that it reads what it has written. */

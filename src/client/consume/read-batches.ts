@@ -1,7 +1,9 @@
 import {
   type ConsumeBatchResponse,
   decodeConsumeBatchResponse,
+  decodeGetOffsetsResponse,
   encodeConsumeRequest,
+  encodeGetOffsetsRequest,
   type RequestedTopic,
 } from "../../api/index.ts";
 import {
@@ -15,6 +17,7 @@ import {
   withFields,
 } from "../../base/index.ts";
 import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
 import { Backoff, type RetryPolicy } from "../retry.ts";
 
 /** The offsets to read: from `from` up to but not including `end`. */
@@ -48,9 +51,9 @@ export interface LastBatch {
  * those without a record, so no record is skipped or repeated as long as the log is the same. To
  * detect a log that was restored from an older copy, the last batch is requested again and compared.
  *
- * A partitioned server does not notice the partition at once. If a server sends nothing for
- * `patienceMs` although the records exist, the client tries another one. If there is no leader for
- * that long, reading fails.
+ * A partitioned server does not notice the partition at once, and one with a hanging disk still
+ * answers pings. If a server sends nothing for `patienceMs` although the records exist, the client
+ * tries another one. If there is no leader for that long, reading fails.
  */
 export async function* readBatches(
   connection: Connection,
@@ -60,6 +63,7 @@ export async function* readBatches(
   seen: LastBatch = {},
 ): BatchSource {
   const backoff = new Backoff(retry);
+  const silenceMs = range.follow ? Math.max(patienceMs, limits.followSilenceMsMin) : patienceMs;
   let next = range.from;
   let left = range.limit ?? Infinity;
   // Servers count offsets, so a limit can be passed on only as long as each offset has a record.
@@ -81,13 +85,23 @@ export async function* readBatches(
     let hasMessages = false;
     let failure: ProglogError;
     let overdue: NodeJS.Timeout | undefined;
-    const wait = (): void => {
+    let isReleased = false;
+    const checkSilence = async (): Promise<void> => {
+      const awaited = next;
       // At the end of the log there may be no new record for any length of time.
-      if (range.follow) return;
-      const cause = topicEpoch === undefined ? "" : ": an open transaction may hold it back";
-      const message = `${serverOf(call)} has not sent offset ${next} for ${patienceMs} ms${cause}`;
-      const error = new ProglogError("UNAVAILABLE", message);
-      overdue = setTimeout(() => call.destroy(error), patienceMs);
+      const isDue = !range.follow || (await existsOnFollower(connection, range, next, silenceMs));
+      if (isReleased || next !== awaited) return;
+      if (!isDue) {
+        wait();
+        return;
+      }
+      const mayBeHeld = topicEpoch !== undefined && !range.follow;
+      const cause = mayBeHeld ? ": an open transaction may hold it back" : "";
+      const message = `${serverOf(call)} has not sent offset ${next} for ${silenceMs} ms${cause}`;
+      call.destroy(new ProglogError("UNAVAILABLE", message));
+    };
+    const wait = (): void => {
+      overdue = setTimeout(() => void checkSilence(), silenceMs);
     };
     try {
       wait();
@@ -142,11 +156,34 @@ export async function* readBatches(
       if (!error.retryable || isLeaderless || backoff.failed(error)) throw error;
       failure = error;
     } finally {
+      isReleased = true;
       clearTimeout(overdue);
       release();
     }
     await backoff.wait(failure, range.signal);
   }
+}
+
+/**
+ * Whether a follower could send the record at `offset`. Calls go to the followers in turn, so one of
+ * two reaches another server than the silent one.
+ */
+async function existsOnFollower(
+  connection: Connection,
+  { log, partition, minOffset = 0, signal }: ReadRange,
+  offset: number,
+  timeoutMs: number,
+): Promise<boolean> {
+  const request = encodeGetOffsetsRequest({ log, partition, timestampMs: undefined });
+  const ask = (): Promise<boolean> =>
+    connection.unary("GetOffsets", request, decodeGetOffsetsResponse, { timeoutMs, signal }).then(
+      ({ next, stable = next }) => stable > offset && next > minOffset,
+      // The stream reports what is wrong with its topic or its connection.
+      () => false,
+    );
+  const [one, other] = [ask(), ask()];
+  // The silent server must not delay the answer of the other one.
+  return (await Promise.race([one, other])) || (await one) || other;
 }
 
 /**
