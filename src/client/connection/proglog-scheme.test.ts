@@ -266,17 +266,19 @@ describe("the client in a cluster", () => {
     }
   });
 
-  test("a following reader stays on an idle server, and leaves one that lacks new records", async () => {
-    await using cluster = await FakeCluster.start(3);
-    await using client = connect(cluster.address, { timeoutMs: 50 });
-    await using records = client.records({ from: 0, follow: true });
-    const first = records.next();
-    const sum = (method: string): number => cluster.calls(method).reduce((a, b) => a + b);
-    await until(() => sum("GetOffsets") >= 4 && sum("ConsumeBatches") > 0);
-    assert.equal(sum("ConsumeBatches"), 1);
-    for (const server of cluster.servers) if (server.open === 0) server.add("new");
-    assert.equal((await first).value?.text(), "new");
-  });
+  for (const count of [3, 4]) {
+    test(`a following reader stays on an idle one of ${count} servers, and leaves it if it lacks new records`, async () => {
+      await using cluster = await FakeCluster.start(count);
+      await using client = connect(cluster.address, { timeoutMs: 50 });
+      await using records = client.records({ from: 0, follow: true });
+      const first = records.next();
+      const sum = (method: string): number => cluster.calls(method).reduce((a, b) => a + b);
+      await until(() => sum("GetOffsets") >= 4 && sum("ConsumeBatches") > 0);
+      assert.equal(sum("ConsumeBatches"), 1);
+      for (const server of cluster.servers) if (server.open === 0) server.add("new");
+      assert.equal((await first).value?.text(), "new");
+    });
+  }
 
   test("waits during an election", async () => {
     await using cluster = await FakeCluster.start(2);

@@ -1,9 +1,7 @@
 import {
   type ConsumeBatchResponse,
   decodeConsumeBatchResponse,
-  decodeGetOffsetsResponse,
   encodeConsumeRequest,
-  encodeGetOffsetsRequest,
   type RequestedTopic,
 } from "../../api/index.ts";
 import {
@@ -17,8 +15,8 @@ import {
   withFields,
 } from "../../base/index.ts";
 import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
-import * as limits from "../limits.ts";
 import { Backoff, type RetryPolicy } from "../retry.ts";
+import { Silence } from "./silence.ts";
 
 /** The offsets to read: from `from` up to but not including `end`. */
 export interface ReadRange extends RequestedTopic {
@@ -63,12 +61,12 @@ export async function* readBatches(
   seen: LastBatch = {},
 ): BatchSource {
   const backoff = new Backoff(retry);
-  const silenceMs = range.follow ? Math.max(patienceMs, limits.followSilenceMsMin) : patienceMs;
   let next = range.from;
   let left = range.limit ?? Infinity;
   // Servers count offsets, so a limit can be passed on only as long as each offset has a record.
   let hasGaps = false;
   let progressedMs = performance.now();
+  let silentStreams = 0;
   // After a deletion, another topic may have the name. Its offsets mean other records.
   let { topicEpoch } = range;
   while (next < range.end && left > 0) {
@@ -84,27 +82,15 @@ export async function* readBatches(
     const nextBefore = next;
     let hasMessages = false;
     let failure: ProglogError;
-    let overdue: NodeJS.Timeout | undefined;
-    let isReleased = false;
-    const checkSilence = async (): Promise<void> => {
-      const awaited = next;
-      // At the end of the log there may be no new record for any length of time.
-      const isDue = !range.follow || (await existsOnFollower(connection, range, next, silenceMs));
-      if (isReleased || next !== awaited) return;
-      if (!isDue) {
-        wait();
-        return;
-      }
+    const silence = new Silence(connection, range, { patienceMs, silentStreams }, (silentMs) => {
+      silentStreams += 1;
       const mayBeHeld = topicEpoch !== undefined && !range.follow;
       const cause = mayBeHeld ? ": an open transaction may hold it back" : "";
-      const message = `${serverOf(call)} has not sent offset ${next} for ${silenceMs} ms${cause}`;
+      const message = `${serverOf(call)} has not sent offset ${next} for ${silentMs} ms${cause}`;
       call.destroy(new ProglogError("UNAVAILABLE", message));
-    };
-    const wait = (): void => {
-      overdue = setTimeout(() => void checkSilence(), silenceMs);
-    };
+    });
     try {
-      wait();
+      silence.begin(next);
       for await (const message of call as AsyncIterable<Buffer>) {
         const response = decodeAnswer(decodeConsumeBatchResponse, message);
         const batches = batchesOf(response, known === undefined ? next : offset);
@@ -121,7 +107,8 @@ export async function* readBatches(
         }
         const last = batches.at(-1);
         if (last === undefined) continue;
-        clearTimeout(overdue);
+        silence.end();
+        silentStreams = 0;
         backoff.reset();
         if (left < Infinity) left -= countRecords(batches, next);
         next = batchEndOffset(last);
@@ -129,7 +116,7 @@ export async function* readBatches(
         yield batches;
         if (next >= range.end || left <= 0) return;
         progressedMs = performance.now();
-        wait();
+        silence.begin(next);
       }
       if (next >= askedEnd) {
         hasGaps = true;
@@ -156,34 +143,11 @@ export async function* readBatches(
       if (!error.retryable || isLeaderless || backoff.failed(error)) throw error;
       failure = error;
     } finally {
-      isReleased = true;
-      clearTimeout(overdue);
+      silence.end();
       release();
     }
     await backoff.wait(failure, range.signal);
   }
-}
-
-/**
- * Whether a follower could send the record at `offset`. Calls go to the followers in turn, so one of
- * two reaches another server than the silent one.
- */
-async function existsOnFollower(
-  connection: Connection,
-  { log, partition, minOffset = 0, signal }: ReadRange,
-  offset: number,
-  timeoutMs: number,
-): Promise<boolean> {
-  const request = encodeGetOffsetsRequest({ log, partition, timestampMs: undefined });
-  const ask = (): Promise<boolean> =>
-    connection.unary("GetOffsets", request, decodeGetOffsetsResponse, { timeoutMs, signal }).then(
-      ({ next, stable = next }) => stable > offset && next > minOffset,
-      // The stream reports what is wrong with its topic or its connection.
-      () => false,
-    );
-  const [one, other] = [ask(), ask()];
-  // The silent server must not delay the answer of the other one.
-  return (await Promise.race([one, other])) || (await one) || other;
 }
 
 /**

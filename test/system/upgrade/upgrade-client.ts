@@ -16,8 +16,8 @@ type Append = (value: Uint8Array) => Promise<number | undefined>;
 
 /** A pause between appends, so that the clients do not use the whole machine. */
 const BREATH_MS = 20;
-/** Shortly before the test gives up, the client says where it waits. */
-const LATE_MS = 50_000;
+/** The client says where it waits, before its reader leaves a silent server. */
+const LATE_MS = 25_000;
 
 const [module = "", addresses = "", name = ""] = process.argv.slice(2);
 const { connect } = (await import(pathToFileURL(module).href)) as { connect: typeof Connect };

@@ -1,0 +1,48 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { TestContext } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import type { Connection } from "../connection/connection.ts";
+import * as limits from "../limits.ts";
+import { Silence } from "./silence.ts";
+
+const RANGE = { log: "orders", follow: true, minOffset: undefined, signal: undefined };
+
+/** A stream that waits for offset 7, and followers that all have these offsets. */
+function waiting(t: TestContext, offsets: object, silentStreams = 0) {
+  t.mock.timers.enable({ apis: ["setTimeout"] });
+  const connection = { unary: () => Promise.resolve(offsets) } as unknown as Connection;
+  const told: number[] = [];
+  const options = { patienceMs: 1_000, silentStreams };
+  const silence = new Silence(connection, RANGE, options, (ms) => void told.push(ms));
+  silence.begin(7);
+  const pass = async (...steps: readonly number[]): Promise<void> => {
+    for (const ms of steps) {
+      t.mock.timers.tick(ms);
+      await nextTurn();
+    }
+  };
+  return { silence, told, pass };
+}
+
+test("a record that arrives right after the followers have named it keeps the stream", async (t) => {
+  const { silence, told, pass } = waiting(t, { next: 8 });
+  await pass(1_000);
+  silence.end();
+  await pass(10_000, 10_000);
+  assert.deepEqual(told, []);
+});
+
+test("records behind an open transaction do not count", async (t) => {
+  const { told, pass } = waiting(t, { next: 9, stable: 7 });
+  await pass(1_000, 1_000, 1_000);
+  assert.deepEqual(told, []);
+});
+
+test("each silent stream doubles the time for the next one", async (t) => {
+  const { told, pass } = waiting(t, { next: 8 }, 2);
+  await pass(3_000, 999);
+  assert.deepEqual(told, []);
+  await pass(1, limits.followSilenceMsMin);
+  assert.deepEqual(told, [4_000]);
+});
