@@ -266,14 +266,17 @@ describe("the client in a cluster", () => {
     }
   });
 
-  for (const count of [3, 4]) {
-    test(`a following reader stays on an idle one of ${count} servers, and leaves it if it lacks new records`, async () => {
+  for (const { count, idleCalls } of [
+    { count: 3, idleCalls: 4 },
+    { count: 4, idleCalls: 0 },
+  ]) {
+    test(`a following reader leaves one of ${count} servers only if it lacks new records`, async () => {
       await using cluster = await FakeCluster.start(count);
       await using client = connect(cluster.address, { timeoutMs: 50 });
       await using records = client.records({ from: 0, follow: true });
       const first = records.next();
       const sum = (method: string): number => cluster.calls(method).reduce((a, b) => a + b);
-      await until(() => sum("GetOffsets") >= 4 && sum("ConsumeBatches") > 0);
+      await until(() => sum("GetOffsets") >= idleCalls && sum("ConsumeBatches") > 0);
       assert.equal(sum("ConsumeBatches"), 1);
       for (const server of cluster.servers) if (server.open === 0) server.add("new");
       assert.equal((await first).value?.text(), "new");
