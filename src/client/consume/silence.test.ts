@@ -11,7 +11,8 @@ const RANGE = { log: "orders", follow: true, minOffset: undefined, signal: undef
 /** A stream that waits for offset 7, and followers that all have these offsets. */
 function waiting(t: TestContext, offsets: object, silentStreams = 0) {
   t.mock.timers.enable({ apis: ["setTimeout"] });
-  const connection = { unary: () => Promise.resolve(offsets) } as unknown as Connection;
+  const unary = t.mock.fn(() => Promise.resolve(offsets));
+  const connection = { unary } as unknown as Connection;
   const told: number[] = [];
   const options = { patienceMs: 1_000, silentStreams };
   const silence = new Silence(connection, RANGE, options, (ms) => void told.push(ms));
@@ -22,7 +23,7 @@ function waiting(t: TestContext, offsets: object, silentStreams = 0) {
       await nextTurn();
     }
   };
-  return { silence, told, pass };
+  return { silence, told, pass, unary };
 }
 
 test("a record that arrives right after the followers have named it keeps the stream", async (t) => {
@@ -46,3 +47,11 @@ test("each silent stream doubles the time for the next one", async (t) => {
   await pass(1, limits.followSilenceMsMin);
   assert.deepEqual(told, [4_000]);
 });
+
+for (const [silentStreams, calls] of [2, 3, 2].entries()) {
+  test(`after ${silentStreams} silent streams, ${calls} calls shift the turn of the followers`, async (t) => {
+    const { pass, unary } = waiting(t, { next: 8 }, silentStreams);
+    await pass(1_000 * 2 ** silentStreams);
+    assert.equal(unary.mock.callCount(), calls);
+  });
+}
