@@ -52,7 +52,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: hook
-          image: ghcr.io/proglog/proglog:0.3.0-dev
+          image: ghcr.io/proglog/proglog:0.4.0-dev
           command: [/nodejs/bin/node, /hook/hook.ts]
           ports: [{ name: http, containerPort: 8080 }]
           securityContext:

@@ -3,8 +3,8 @@ kind: Certificate
 metadata:
   name: proglog-0
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -39,8 +39,8 @@ kind: Certificate
 metadata:
   name: proglog-1
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -75,8 +75,8 @@ kind: Certificate
 metadata:
   name: proglog-2
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -111,8 +111,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -151,7 +151,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: ghcr.io/proglog/proglog:0.3.0-dev
+      image: ghcr.io/proglog/proglog:0.4.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -193,8 +193,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -213,8 +213,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -236,8 +236,8 @@ kind: Service
 metadata:
   name: proglog-0-external
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -264,8 +264,8 @@ kind: Service
 metadata:
   name: proglog-1-external
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -292,8 +292,8 @@ kind: Service
 metadata:
   name: proglog-2-external
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -320,8 +320,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -351,8 +351,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -364,8 +364,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -431,7 +431,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: ghcr.io/proglog/proglog:0.3.0-dev
+          image: ghcr.io/proglog/proglog:0.4.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent

@@ -3,8 +3,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -47,7 +47,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: ghcr.io/proglog/proglog:0.3.0-dev
+      image: ghcr.io/proglog/proglog:0.4.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -97,8 +97,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -117,8 +117,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -140,8 +140,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -171,8 +171,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -184,8 +184,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -251,7 +251,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: ghcr.io/proglog/proglog:0.3.0-dev
+          image: ghcr.io/proglog/proglog:0.4.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent

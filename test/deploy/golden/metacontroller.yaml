@@ -3,8 +3,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -43,7 +43,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: ghcr.io/proglog/proglog:0.3.0-dev
+      image: ghcr.io/proglog/proglog:0.4.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -85,8 +85,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -105,8 +105,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -128,8 +128,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -159,8 +159,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -172,8 +172,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -241,7 +241,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: ghcr.io/proglog/proglog:0.3.0-dev
+          image: ghcr.io/proglog/proglog:0.4.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent

@@ -3,8 +3,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -44,7 +44,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: ghcr.io/proglog/proglog:0.3.0-dev
+      image: ghcr.io/proglog/proglog:0.4.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -70,8 +70,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -90,8 +90,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -117,8 +117,8 @@ kind: Service
 metadata:
   name: proglog-0-external
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -141,8 +141,8 @@ kind: Service
 metadata:
   name: proglog-1-external
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -165,8 +165,8 @@ kind: Service
 metadata:
   name: proglog-2-external
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -189,8 +189,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -223,8 +223,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -236,8 +236,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -303,7 +303,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: ghcr.io/proglog/proglog:0.3.0-dev
+          image: ghcr.io/proglog/proglog:0.4.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent

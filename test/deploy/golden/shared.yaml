@@ -3,8 +3,8 @@ kind: Certificate
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -38,8 +38,8 @@ kind: Certificate
 metadata:
   name: proglog-client
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -69,8 +69,8 @@ kind: ConfigMap
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -109,7 +109,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: smoke
-      image: ghcr.io/proglog/proglog:0.3.0-dev
+      image: ghcr.io/proglog/proglog:0.4.0-dev
       imagePullPolicy: IfNotPresent
       args:
         - smoke
@@ -151,8 +151,8 @@ kind: PodDisruptionBudget
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -171,8 +171,8 @@ kind: Service
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -194,8 +194,8 @@ kind: Service
 metadata:
   name: proglog-headless
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -225,8 +225,8 @@ kind: ServiceAccount
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -238,8 +238,8 @@ kind: StatefulSet
 metadata:
   name: proglog
   labels:
-    helm.sh/chart: proglog-0.3.0-dev
-    app.kubernetes.io/version: 0.3.0-dev
+    helm.sh/chart: proglog-0.4.0-dev
+    app.kubernetes.io/version: 0.4.0-dev
     app.kubernetes.io/managed-by: Helm
     app.kubernetes.io/name: proglog
     app.kubernetes.io/instance: proglog
@@ -305,7 +305,7 @@ spec:
               app.kubernetes.io/component: server
       containers:
         - name: proglog
-          image: ghcr.io/proglog/proglog:0.3.0-dev
+          image: ghcr.io/proglog/proglog:0.4.0-dev
           imagePullPolicy: IfNotPresent
           args:
             - agent
