@@ -18,6 +18,7 @@ export interface ReadRoundsDeps {
 interface Reader {
   readonly since: number;
   readonly signal: AbortSignal | undefined;
+  readonly onConfirmed: (() => void) | undefined;
   readonly resolve: () => void;
   readonly reject: (error: ProglogError) => void;
 }
@@ -44,10 +45,14 @@ export class ReadRounds {
     this.#deps = deps;
   }
 
-  /** Resolves when this replica has applied everything that was committed before the call. */
-  barrier(signal: AbortSignal | undefined): Promise<void> {
+  /**
+   * Resolves when this replica has applied everything that was committed before the call.
+   * `onConfirmed`: the leader has answered, so the rest of the wait is the lag of this replica.
+   */
+  barrier(signal: AbortSignal | undefined, onConfirmed?: () => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#arrived.push({ since: this.#deps.clock.monotonic(), signal, resolve, reject });
+      const since = this.#deps.clock.monotonic();
+      this.#arrived.push({ since, signal, onConfirmed, resolve, reject });
       this.#sweepLater();
       this.#deps.wake();
     });
@@ -68,6 +73,7 @@ export class ReadRounds {
   answered({ readId, index }: ReadState): void {
     const round = this.#rounds.take(readId);
     if (round === undefined) return;
+    for (const { onConfirmed } of round.readers) onConfirmed?.();
     this.#confirmed.push({ index, readers: round.readers });
     this.applied();
   }
