@@ -27,7 +27,7 @@ export const PRESENT: Version = { main: MAIN, client: join(root, "dist", "client
  * Installs a release in a folder. To start its servers, pass `main` to `AgentProcess`, to
  * `ClusterProcesses.start`, or to `install` for one server of a cluster.
  */
-export function installRelease(folder: string, version: "0.1.0" | "0.2.0"): Version {
+export function installRelease(folder: string, version: "0.1.0" | "0.2.0" | "0.3.0"): Version {
   installOffline(folder, join(root, "test", "fixtures", `release-${version}`, "package.tar.gz"));
   const dist = join(folder, "node_modules", "proglog", "dist");
   return { main: join(dist, "cli", "main.js"), client: join(dist, "client", "index.js") };
