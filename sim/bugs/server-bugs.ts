@@ -97,9 +97,9 @@ export const SERVER_BUGS: readonly Mistake[] = [
   },
   {
     name: "held-up-leader-missed-all",
-    file: "src/replica/consensus/mail.ts",
-    find: "    if (now - this.#listenedAt > heldUpMs) this.#listensSince = now;\n",
-    replace: "",
+    file: "src/replica/consensus/absences.ts",
+    find: "wasPaused ? this.#tickMs : gapMs;",
+    replace: "gapMs;",
     why: "a leader that was paused treats live servers as gone",
   },
   {

@@ -37,6 +37,10 @@ export const raftInboxMax = 4_096;
 export const readIndexTimeoutMs = 5_000;
 /** The silence after which a replica may be replaced by another with the same name. */
 export const replacedSilentMs = 10_000;
+/** A leader that is elected again within this time continues to count the absence of a replica. */
+export const absenceKeptMs = 30_000;
+/** The earlier absence counts when the replica has not answered for this time after the election. */
+export const absenceConfirmedMs = 1_000;
 /** A learner is promoted when it has everything that was committed this long ago. */
 export const promotedBehindMs = 1_000;
 /** The time that a closing leader waits for its accepted appends. */

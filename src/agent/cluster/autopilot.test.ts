@@ -23,7 +23,8 @@ class World {
   readonly removed: number[] = [];
   voters = NAMES.map((name, at) => ({ name, replicaId: at + 1 }));
   learners: { readonly name: string; readonly replicaId: number }[] = [];
-  #change: (() => void) | undefined;
+  /** The time in which the leader has not listened. */
+  pausedMs = 0;
   readonly autopilot: Autopilot;
 
   constructor(options: { readonly removeAfterMs?: number; readonly votersMin?: number } = {}) {
@@ -56,6 +57,7 @@ class World {
       const { voters, learners } = this;
       return { voters, learners, votersOutgoing: [], learnersNext: [], autoLeave: false };
     };
+    const silentMs = (id: number): number => this.ms - (this.silentSince.get(id) ?? this.ms);
     return {
       replicaId: 1,
       get isLeading() {
@@ -65,17 +67,14 @@ class World {
         return { configuration: configuration() };
       },
       members: {
-        silentMs: (id: number) => this.ms - (this.silentSince.get(id) ?? this.ms),
+        silentMs,
+        missedMs: (id: number) => Math.max(0, silentMs(id) - this.pausedMs),
         remove: (id: number) => {
           this.removed.push(id);
           this.voters = this.voters.filter(({ replicaId }) => replicaId !== id);
           this.learners = this.learners.filter(({ replicaId }) => replicaId !== id);
           return Promise.resolve();
         },
-      },
-      onChange: (listener: () => void) => {
-        this.#change = listener;
-        return () => undefined;
       },
     } as unknown as AutopilotDeps["replica"];
   }
@@ -86,11 +85,6 @@ class World {
       this.silentSince.set(NAMES.indexOf(name) + 1, this.ms);
       this.statuses.set(name, "failed");
     }
-  }
-
-  lead(isLeading: boolean): void {
-    this.isLeading = isLeading;
-    this.#change?.();
   }
 
   async pass(ms: number): Promise<void> {
@@ -137,13 +131,14 @@ describe("the autopilot", () => {
     assert.deepEqual(world.removed, [2]);
   });
 
-  test("a new leader counts the time without contact from its election", async () => {
+  test("only a leader removes, and only after it has listened for the whole time", async () => {
     const world = new World();
     world.gone("e");
-    world.lead(false);
+    world.isLeading = false;
     await world.pass(3 * HOUR_MS);
     assert.deepEqual(world.removed, []);
-    world.lead(true);
+    world.isLeading = true;
+    world.pausedMs = 3 * HOUR_MS;
     await world.pass(HOUR_MS / 2);
     assert.deepEqual(world.removed, []);
     await world.pass(HOUR_MS / 2);

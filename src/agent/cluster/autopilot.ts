@@ -12,7 +12,7 @@ export interface AutopilotOptions {
 }
 
 export interface AutopilotDeps extends AutopilotOptions {
-  readonly replica: Pick<Replica, "replicaId" | "isLeading" | "status" | "members" | "onChange">;
+  readonly replica: Pick<Replica, "replicaId" | "isLeading" | "status" | "members">;
   readonly membership: Pick<MembersSeen, "members">;
   readonly observer: Observer;
   readonly clock?: Clock | undefined;
@@ -22,7 +22,7 @@ export interface AutopilotDeps extends AutopilotOptions {
  * Removes servers that are permanently gone, if the operator has enabled it. Each removal lowers the majority, so that
  * after several of them a few servers could decide alone. Therefore a server is removed only if:
  *
- * - this leader has had no contact with it for `removeAfterMs`, counted from its election at the earliest;
+ * - this leader has listened to it for `removeAfterMs` without a message, not counting its own pauses;
  * - gossip does not report it as alive, because a broken link is not a reason;
  * - at least `votersMin` voters remain, and a majority of them is in contact now;
  * - no other change of the configuration is in progress.
@@ -30,8 +30,6 @@ export interface AutopilotDeps extends AutopilotOptions {
 export class Autopilot implements AsyncDisposable {
   readonly #deps: AutopilotDeps;
   readonly #clock: Clock;
-  readonly #unsubscribe: () => void;
-  #leadsSince: number | undefined;
   #cancelTimer: (() => void) | undefined;
   #running: Promise<void> | undefined;
   #isClosed = false;
@@ -39,26 +37,17 @@ export class Autopilot implements AsyncDisposable {
   constructor(deps: AutopilotDeps) {
     this.#deps = deps;
     this.#clock = deps.clock ?? systemClock;
-    this.#unsubscribe = deps.replica.onChange(() => this.#noteLeading());
-    if (deps.removeAfterMs === 0) return;
-    this.#noteLeading();
-    this.#wait();
+    if (deps.removeAfterMs !== 0) this.#wait();
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#cancelTimer?.();
-    this.#unsubscribe();
     await this.#running;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     await this.close();
-  }
-
-  #noteLeading(): void {
-    if (!this.#deps.replica.isLeading) this.#leadsSince = undefined;
-    else this.#leadsSince ??= this.#clock.monotonic();
   }
 
   #wait(): void {
@@ -70,7 +59,6 @@ export class Autopilot implements AsyncDisposable {
 
   async #check(): Promise<void> {
     const { replica, observer, removeAfterMs } = this.#deps;
-    this.#noteLeading();
     const gone = this.#findGoneMember();
     if (gone === undefined) return;
     const { name, replicaId } = gone;
@@ -92,17 +80,10 @@ export class Autopilot implements AsyncDisposable {
     return membersOf(configuration).find(
       (member) =>
         member.replicaId !== replica.replicaId &&
-        this.#silentMs(member) >= removeAfterMs &&
+        replica.members.missedMs(member.replicaId) >= removeAfterMs &&
         !this.#isSeenByGossip(member) &&
         this.#leavesMajority(member),
     );
-  }
-
-  /** Only a leader is in contact with all servers, so the time before its election does not count. */
-  #silentMs({ replicaId }: ConfigurationMember): number {
-    const now = this.#clock.monotonic();
-    const leadsForMs = now - (this.#leadsSince ?? now);
-    return Math.min(this.#deps.replica.members.silentMs(replicaId), leadsForMs);
   }
 
   #isSeenByGossip({ name }: ConfigurationMember): boolean {

@@ -494,6 +494,7 @@ export class Consensus {
     this.#leadsFrom = undefined;
     this.#wasLeader = false;
     this.#core = this.#newCore();
+    this.#mail.forget();
     // A configuration that was being saved is now active, and its entry is not applied again.
     this.#configured();
     this.#isStopped = false;

@@ -3,6 +3,7 @@ import type { Configuration } from "../../base/index.ts";
 import type { Message, Raft, RaftEnvelope, ReplicaId } from "../../raft/index.ts";
 import type { Peers, ReplicaLog, ReplicaPorts } from "../dependencies.ts";
 import type { ReplicaTiming } from "../options.ts";
+import { Absences } from "./absences.ts";
 import { checkReceived } from "./entry-checks.ts";
 
 export interface MailDeps extends Pick<ReplicaPorts, "peers" | "clock" | "observer"> {
@@ -31,16 +32,13 @@ export class Mail {
   /** When a marker was last sent to each follower. */
   readonly #markersSentAt = new Map<ReplicaId, number>();
   readonly #startedAt: number;
-  /** The start of the current uninterrupted listening period, and the last tick in it. */
-  #listensSince: number;
-  #listenedAt: number;
+  readonly #absences: Absences;
 
   constructor(deps: MailDeps) {
     this.#deps = deps;
     this.#peers = deps.peers;
     this.#startedAt = deps.clock.monotonic();
-    this.#listensSince = this.#startedAt;
-    this.#listenedAt = this.#startedAt;
+    this.#absences = new Absences(deps.clock, deps.timing);
   }
 
   send(message: Message): void {
@@ -82,6 +80,7 @@ export class Mail {
 
   heard(from: ReplicaId): void {
     this.#heardAt.set(from, this.#deps.clock.monotonic());
+    this.#absences.heard(from);
   }
 
   /** Time since the last message from a replica, or since this replica started. */
@@ -90,15 +89,9 @@ export class Mail {
     return this.#deps.clock.monotonic() - since;
   }
 
-  /**
-   * Time during which this leader has listened to a replica without a message. Excludes the time
-   * before this leadership, when followers had no reason to send, and pauses of this process.
-   * Always 0 for this replica.
-   */
+  /** Time during which this leader has listened to another replica without a message. */
   missedMs(replicaId: ReplicaId): number {
-    if (replicaId === this.#deps.replicaId) return 0;
-    const since = Math.max(this.#heardAt.get(replicaId) ?? 0, this.#listensSince);
-    return Math.max(0, this.#listenedAt - since);
+    return replicaId === this.#deps.replicaId ? 0 : this.#absences.missedMs(replicaId);
   }
 
   /**
@@ -129,7 +122,7 @@ export class Mail {
     const { tickMs, electionTimeoutTicks } = this.#deps.timing;
     const electionMs = tickMs * electionTimeoutTicks;
     const now = this.#deps.clock.monotonic();
-    this.#listen(now, electionMs);
+    this.#absences.tick();
     for (const [replicaId, sentAt] of this.#markersSentAt) {
       if (now - sentAt < 4 * electionMs) continue;
       this.#markersSentAt.delete(replicaId);
@@ -141,17 +134,8 @@ export class Mail {
   forget(): void {
     this.#freeBytes.clear();
     this.#markersSentAt.clear();
-    this.#listensSince = this.#deps.clock.monotonic();
-    this.#listenedAt = this.#listensSince;
-  }
-
-  /**
-   * After a pause of this process, missing messages prove nothing, so a new listening period
-   * starts.
-   */
-  #listen(now: number, heldUpMs: number): void {
-    if (now - this.#listenedAt > heldUpMs) this.#listensSince = now;
-    this.#listenedAt = now;
+    if (this.#deps.core().role === "leader") this.#absences.elected();
+    else this.#absences.deposed();
   }
 
   /** Followers decide no appends, so the free disk space is refreshed here. */
