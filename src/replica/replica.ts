@@ -368,12 +368,12 @@ export class Replica implements AsyncDisposable {
   /**
    * Resolves when this replica has everything that was committed before the call (ReadIndex).
    * Rejects with `UNAVAILABLE` if no leader confirms it in time. Resolves at once if the replica is
-   * alone.
+   * alone. See `ReadRounds.barrier` for `onConfirmed`.
    */
-  readBarrier(signal?: AbortSignal): Promise<void> {
+  readBarrier(signal?: AbortSignal, onConfirmed?: () => void): Promise<void> {
     if (signal?.aborted === true) return Promise.reject(abortError(signal));
     if (this.#consensus.isAlone) return Promise.resolve();
-    return this.#reads.barrier(signal);
+    return this.#reads.barrier(signal, onConfirmed);
   }
 
   /** The first committed offset with a timestamp at or after `timestampMs` (ms since 1970). */
