@@ -1,43 +1,44 @@
 /** Backs up the data directories of all releases, and restores the archive of each version. */
 import assert from "node:assert/strict";
-import { cpSync, readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { restoreDataDirectory } from "../../src/agent/archive/restore.ts";
 import { openDataLog } from "../../src/agent/data-log.ts";
 import { startAgent } from "../../src/agent/index.ts";
-import type { Agent } from "../../src/agent/index.ts";
+import type { Agent, AgentConfig } from "../../src/agent/index.ts";
 import { logSource, openStore, runBackup, verifyArchive } from "../../src/archive/index.ts";
 import type { ObjectStore } from "../../src/archive/index.ts";
 import { MemoryStore } from "../../src/archive/testing/memory-store.ts";
 import { connect } from "../../src/client/index.ts";
 import { ProducerTable } from "../../src/replica/index.ts";
+import { untilArchived } from "../support/archived-server.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
 import { makeFolder } from "../support/program.ts";
-import { root } from "../support/root.ts";
+import {
+  commitOpen,
+  continueClock,
+  continueFeatures,
+  copyOf,
+  expectedOf,
+} from "../support/release-fixtures.ts";
 import { produceStamped, storedState } from "../support/stored-state.ts";
-import type { StoredFixture } from "../support/stored-state.ts";
-
-const FIXTURES = join(root, "test", "fixtures");
-
-function copyOf(t: TestContext, ...names: string[]): string {
-  const copy = join(makeFolder(t), "copy");
-  cpSync(join(FIXTURES, ...names), copy, { recursive: true });
-  return copy;
-}
 
 /** The first half of a topic's UUID comes from the cluster id, which a restore changes. */
-function withoutClusterId(json: string): unknown {
+function withoutClusterId(state: unknown): unknown {
+  const json = JSON.stringify(state);
   return JSON.parse(json.replaceAll(/"id":"[\da-f]{8}-[\da-f]{4}-[\da-f]{4}-/g, '"id":"'));
 }
 
-function expectedOf(fixture: string): unknown {
-  return withoutClusterId(readFileSync(join(FIXTURES, fixture, "expected.json"), "utf8"));
-}
-
-function start(dataDir: string): Promise<Agent> {
-  return startAgent({ dataDir, rpcPort: 0, bindAddr: "127.0.0.1:0", kafkaPort: "auto" });
+function start(dataDir: string, settings: Partial<AgentConfig> = {}): Promise<Agent> {
+  return startAgent({
+    ...settings,
+    dataDir,
+    rpcPort: 0,
+    bindAddr: "127.0.0.1:0",
+    kafkaPort: "auto",
+  });
 }
 
 async function startRestored(t: TestContext, store: ObjectStore): Promise<Agent> {
@@ -48,7 +49,7 @@ async function startRestored(t: TestContext, store: ObjectStore): Promise<Agent>
 }
 
 async function stateOf({ rpcAddress, kafkaAddress = "" }: Agent): Promise<unknown> {
-  return withoutClusterId(JSON.stringify(await storedState(rpcAddress, kafkaAddress)));
+  return withoutClusterId(await storedState(rpcAddress, kafkaAddress));
 }
 
 async function backUp(dataDir: string): Promise<MemoryStore> {
@@ -68,8 +69,11 @@ async function backUp(dataDir: string): Promise<MemoryStore> {
 }
 
 /** The last batch of each producer is known as a repetition. */
-async function assertProducers({ kafkaAddress = "" }: Agent): Promise<void> {
-  const { batches } = (expectedOf("release-0.2.0") as { killed: StoredFixture }).killed;
+async function assertProducers(
+  { kafkaAddress = "" }: Agent,
+  release = "release-0.2.0",
+): Promise<void> {
+  const { batches } = expectedOf(release).killed;
   using kafka = await KafkaClient.open(kafkaAddress);
   for (const batch of batches) {
     const answer = await produceStamped(kafka, batch);
@@ -88,8 +92,8 @@ test("a backup of a directory of release 0.1.0 restores whole", async (t) => {
 test("a backup of a directory of release 0.2.0 restores whole", async (t) => {
   const store = await backUp(copyOf(t, "release-0.2.0", "killed"));
   await using server = await startRestored(t, store);
-  const { state } = (expectedOf("release-0.2.0") as { killed: StoredFixture }).killed;
-  assert.deepEqual(await stateOf(server), state);
+  const { state } = expectedOf("release-0.2.0").killed;
+  assert.deepEqual(await stateOf(server), withoutClusterId(state));
   await assertProducers(server);
 });
 
@@ -98,7 +102,7 @@ test("an archive of version 1 restores whole, and its consumer and producers con
   const packs = readdirSync(join(archive, "packs"));
   assert.ok(packs.some((name) => readFileSync(join(archive, "packs", name)).includes("person 5")));
   await using server = await startRestored(t, openStore(archive, { env: {} }));
-  assert.deepEqual(await stateOf(server), expectedOf("archive-1"));
+  assert.deepEqual(await stateOf(server), withoutClusterId(expectedOf("archive-1")));
   await assertProducers(server);
   await using client = connect(server.rpcAddress);
   const left: string[] = [];
@@ -106,3 +110,42 @@ test("an archive of version 1 restores whole, and its consumer and producers con
   await consumer.run((record) => void left.push(record.text()));
   assert.deepEqual(left.sort(), ["four", "three"]);
 });
+
+const RELEASE = "release-0.3.0";
+
+for (const source of ["archive", "backup"]) {
+  test(`the ${source} of release 0.3.0 restores whole, and its open transaction is aborted`, async (t) => {
+    const { killed, restored } = expectedOf(RELEASE);
+    continueClock(t, killed);
+    const store =
+      source === "archive"
+        ? openStore(copyOf(t, RELEASE, "archive"), { env: {} })
+        : await backUp(copyOf(t, RELEASE, "killed"));
+    await using server = await startRestored(t, store);
+    assert.deepEqual(await stateOf(server), withoutClusterId(restored));
+    await assertProducers(server, RELEASE);
+    await continueFeatures(server, "aborted");
+  });
+}
+
+for (const end of ["committed", "aborted"] as const) {
+  const way = end === "committed" ? "from its data directory" : "after taking it over";
+  test(`this version continues the archive of release 0.3.0 ${way}`, async (t) => {
+    const { killed } = expectedOf(RELEASE);
+    continueClock(t, killed);
+    const archive = copyOf(t, RELEASE, "archive");
+    await using server =
+      end === "committed"
+        ? await start(copyOf(t, RELEASE, "killed"), { archive })
+        : await start(join(makeFolder(t), "empty"), { archive, archiveRestore: true });
+    if (end === "committed") await commitOpen(server, killed);
+    await using client = connect(server.rpcAddress);
+    await client.topic("people").produce({ value: "after the upgrade" });
+    await untilArchived(server);
+    assert.equal(server.archiveStatus()?.problem, null);
+
+    await using restored = await startRestored(t, openStore(archive, { env: {} }));
+    assert.deepEqual(await stateOf(restored), await stateOf(server));
+    await continueFeatures(restored, end);
+  });
+}

@@ -11,7 +11,7 @@ import {
 } from "../../src/kafka/messages/index.ts";
 import type { KafkaClient } from "../support/kafka-client.ts";
 
-/** The only topic. */
+/** The topic, unless a test names another one. */
 export const TOPIC = "orders";
 
 /** A transactional producer before version 2. Its methods resolve with the error codes of their requests. */
@@ -19,22 +19,32 @@ export class RawProducer {
   /** A test can replace the connection. */
   client: KafkaClient;
   readonly #ids: { transactionalId: string; producerId: number; producerEpoch: number };
+  readonly #topic: string;
   #sequence = 0;
 
-  constructor(client: KafkaClient, transactionalId: string) {
+  constructor(client: KafkaClient, transactionalId: string, topic: string = TOPIC) {
     this.client = client;
+    this.#topic = topic;
     this.#ids = { transactionalId, producerId: -1, producerEpoch: -1 };
   }
 
-  static async start(client: KafkaClient, transactionalId: string): Promise<RawProducer> {
-    const producer = new RawProducer(client, transactionalId);
+  static async start(
+    client: KafkaClient,
+    transactionalId: string,
+    topic: string = TOPIC,
+  ): Promise<RawProducer> {
+    const producer = new RawProducer(client, transactionalId, topic);
     assert.equal(await producer.init(), 0);
     return producer;
   }
 
+  get ids(): { transactionalId: string; producerId: number; producerEpoch: number } {
+    return { ...this.#ids };
+  }
+
   /** The same producer on another connection. */
   on(client: KafkaClient): RawProducer {
-    const other = new RawProducer(client, this.#ids.transactionalId);
+    const other = new RawProducer(client, this.#ids.transactionalId, this.#topic);
     Object.assign(other.#ids, this.#ids);
     other.#sequence = this.#sequence;
     return other;
@@ -48,7 +58,7 @@ export class RawProducer {
     return errorCode;
   }
 
-  async add(name: string = TOPIC): Promise<number | undefined> {
+  async add(name: string = this.#topic): Promise<number | undefined> {
     const request = { ...this.#ids, topics: [{ name, partitions: [0] }] };
     const { topics } = await this.client.ask(ADD_PARTITIONS_TO_TXN, 2, request);
     return topics[0]?.partitions[0]?.errorCode;
@@ -62,7 +72,7 @@ export class RawProducer {
       const stamp = { id, epoch, sequence: this.#sequence++ };
       const batch = encodeBatch([{ value: Buffer.from(value) }], { nowMs: 1, stamp });
       const partitionData = [{ index: 0, records: asTransactional(batch) }];
-      const topicData = [{ name: TOPIC, partitionData }];
+      const topicData = [{ name: this.#topic, partitionData }];
       const request = { transactionalId, acks: -1, timeoutMs: 60_000, topicData };
       const { responses } = await this.client.ask(PRODUCE, 9, request);
       assert.equal(responses[0]?.partitionResponses[0]?.errorCode, 0);
@@ -73,7 +83,7 @@ export class RawProducer {
     const { errorCode } = await this.client.ask(ADD_OFFSETS_TO_TXN, 2, { ...this.#ids, groupId });
     if (errorCode !== 0) return errorCode;
     const partitions = [{ partitionIndex: 0, committedOffset, committedMetadata: null }];
-    const request = { ...this.#ids, groupId, topics: [{ name: TOPIC, partitions }] };
+    const request = { ...this.#ids, groupId, topics: [{ name: this.#topic, partitions }] };
     const { topics } = await this.client.ask(TXN_OFFSET_COMMIT, 3, request);
     return topics[0]?.partitions[0]?.errorCode;
   }
@@ -89,8 +99,9 @@ export async function offsetOf(
   client: KafkaClient,
   groupId: string,
   requireStable = true,
+  name: string = TOPIC,
 ): Promise<number | string | undefined> {
-  const request = { groupId, topics: [{ name: TOPIC, partitionIndexes: [0] }], requireStable };
+  const request = { groupId, topics: [{ name, partitionIndexes: [0] }], requireStable };
   const found = (await client.ask(OFFSET_FETCH, 7, request)).topics[0]?.partitions[0];
   return found?.errorCode === 0 ? found.committedOffset : `error ${found?.errorCode}`;
 }

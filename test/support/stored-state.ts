@@ -25,12 +25,22 @@ export interface StoredMember {
   readonly assignment: string;
 }
 
-/** One data directory of `test/fixtures/release-0.2.0`. */
+export interface StoredTransaction {
+  readonly transactionalId: string;
+  readonly producerId: number;
+  readonly producerEpoch: number;
+}
+
+/** One data directory of a release in `test/fixtures`. */
 export interface StoredFixture {
   readonly state: unknown;
   /** The last batch of each producer in each partition. */
   readonly batches: readonly StampedBatch[];
   readonly members: readonly StoredMember[];
+  /** The transaction that is open. This and the next field exist since 0.3.0. */
+  readonly open?: StoredTransaction | undefined;
+  /** When its server ended, in milliseconds since 1970. */
+  readonly endedAtMs?: number;
 }
 
 const text = (bytes: Uint8Array | null): string | null =>
@@ -68,6 +78,13 @@ async function partitionOf(client: Client, name: string, partition: number): Pro
     records.push([offset, timestampMs, text(key), text(value), plain]);
   }
   return { lowest, next, records };
+}
+
+/** The values in the first partition of a topic. */
+export async function valuesIn(client: Client, name: string): Promise<(string | null)[]> {
+  const values: (string | null)[] = [];
+  for await (const { value } of client.topic(name).records()) values.push(text(value));
+  return values;
 }
 
 /** Sends a batch. `pack` may compress it. */

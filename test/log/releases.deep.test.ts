@@ -1,22 +1,22 @@
-/** Opens data directories of release 0.2.0 with the current code. */
+/** Opens data directories of the releases since 0.2.0 with the current code. */
 import assert from "node:assert/strict";
-import { cpSync, readFileSync } from "node:fs";
-import { join } from "node:path";
-import { describe, test } from "node:test";
+import { test } from "node:test";
 import { startAgent } from "../../src/agent/index.ts";
 import { connect } from "../../src/client/index.ts";
 import { HEARTBEAT, SYNC_GROUP } from "../../src/kafka/messages/index.ts";
+import { offsetOf } from "../kafka/raw-producer.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
-import { makeFolder } from "../support/program.ts";
-import { root } from "../support/root.ts";
+import {
+  commitOpen,
+  continueClock,
+  continueFeatures,
+  copyOf,
+  expectedOf,
+} from "../support/release-fixtures.ts";
 import { runCli } from "../support/server.ts";
 import { produceStamped, storedState } from "../support/stored-state.ts";
 import type { StoredFixture } from "../support/stored-state.ts";
 
-const FIXTURE = join(root, "test", "fixtures", "release-0.2.0");
-const expected = JSON.parse(readFileSync(join(FIXTURE, "expected.json"), "utf8")) as Readonly<
-  Record<"clean" | "killed", StoredFixture>
->;
 const OUT_OF_ORDER_SEQUENCE_NUMBER = 45;
 
 /** Members keep their generation and their partitions, without a rebalance. */
@@ -46,11 +46,12 @@ async function continueProducers(kafka: KafkaClient, { batches }: StoredFixture)
   }
 }
 
-describe("a data directory of release 0.2.0", () => {
+for (const release of ["release-0.2.0", "release-0.3.0"]) {
+  const expected = expectedOf(release);
   for (const name of ["clean", "killed"] as const) {
-    test(`${name}: topics and groups are whole, and members and producers continue`, async (t) => {
-      const dataDir = join(makeFolder(t), "data");
-      cpSync(join(FIXTURE, name), dataDir, { recursive: true });
+    test(`${release}, ${name}: topics and groups are whole, and clients continue`, async (t) => {
+      continueClock(t, expected[name]);
+      const dataDir = copyOf(t, release, name);
       const verified = await runCli(["log", "verify", dataDir]);
       assert.equal(verified.code, 0, verified.stdout + verified.stderr);
 
@@ -65,11 +66,17 @@ describe("a data directory of release 0.2.0", () => {
       await continueProducers(kafka, expected[name]);
       assert.equal((await server.commitLog.createProducer("importer")).epoch, 1);
 
+      if (expected[name].open !== undefined) {
+        await commitOpen(server, expected[name]);
+        assert.equal(await offsetOf(kafka, "cashiers", true, "payments"), 3);
+      }
+
       const continued = await storedState(rpcAddress, kafkaAddress);
       await client.close();
       await server.close();
       await using again = await startAgent(settings);
       assert.deepEqual(await storedState(again.rpcAddress, again.kafkaAddress ?? ""), continued);
+      if (expected[name].open !== undefined) await continueFeatures(again, "committed");
     });
   }
-});
+}

@@ -1,0 +1,35 @@
+/** Three servers of version 0.3.0 are upgraded and go back, while all of its features are in use. */
+import { join } from "node:path";
+import { test } from "node:test";
+import { makeFolder } from "../../support/program.ts";
+import { needsClients } from "../kafka/kafka-clients.ts";
+import { COMPACTION_FLAGS } from "../support/compaction.ts";
+import { FeatureLoad } from "./upgrade-features.ts";
+import { startReleased, upgradeAndGoBack } from "./upgrade-run.ts";
+import { readDuringTransactions } from "./upgrade-transactions.ts";
+import { installRelease, PRESENT } from "./upgrade.ts";
+
+test(
+  "a cluster of 0.3.0 is upgraded and goes back, with consumers, transactions, compaction and an archive",
+  needsClients("confluent"),
+  async (t) => {
+    const folder = makeFolder(t);
+    const released = installRelease(folder, "0.3.0");
+    const archive = join(folder, "archive");
+    const flags = [...COMPACTION_FLAGS, "--archive", archive];
+    await using cluster = await startReleased(folder, released, flags);
+    await using load = new FeatureLoad(cluster);
+    await load.start();
+    await upgradeAndGoBack(cluster, {
+      released,
+      upgraded: PRESENT,
+      progress: () => load.step(),
+      afterUpgrade: async (_, rest) => {
+        if (rest.length === 0) await readDuringTransactions(cluster, released);
+      },
+    });
+    await load.finish();
+    await load.assertRestored(PRESENT, archive, join(folder, "restored"));
+    await load.assertRestored(released, archive, join(folder, "restored-by-release"));
+  },
+);

@@ -1,0 +1,109 @@
+/** The rolling upgrade from a release with topics and Kafka's groups, and the way back. */
+import assert from "node:assert/strict";
+import { ClusterClient, connect } from "../../../src/client/index.ts";
+import { KafkaProgram } from "../kafka/kafka-clients.ts";
+import { GroupRun } from "../kafka/kafka-group-run.ts";
+import { ACKNOWLEDGEMENTS, startLoad, stopLoad } from "../kafka/kafka-leader-kills.ts";
+import { ClusterProcesses } from "../support/cluster.ts";
+import { PRESENT, replaceAll, VersionClient } from "./upgrade.ts";
+import type { Version } from "./upgrade.ts";
+
+/** Small segments, so that each version opens finished ones of the other. */
+const FLAGS = ["--segment-bytes", "64KiB", "--kafka-group-delay", "0"];
+
+/** Gets the server that was just replaced, and those that wait for their turn. */
+type Check = (at: number, rest: readonly number[]) => Promise<void>;
+
+export interface UpgradePlan {
+  readonly released: Version;
+  readonly upgraded: Version;
+  /** Further work, before each replacement of a server and after the last one. */
+  readonly progress?: () => Promise<void>;
+  readonly afterUpgrade?: Check;
+  readonly afterReturn?: Check;
+}
+
+export function startReleased(
+  folder: string,
+  { main }: Version,
+  flags: readonly string[] = [],
+): Promise<ClusterProcesses> {
+  return ClusterProcesses.start({ folder, flags: [...FLAGS, ...flags], main, hasKafka: true });
+}
+
+/** Clients of both versions and of Kafka work meanwhile. No record may be lost or repeated, and no group may rebalance. */
+export async function upgradeAndGoBack(
+  cluster: ClusterProcesses,
+  plan: UpgradePlan,
+): Promise<void> {
+  const { released, upgraded } = plan;
+  const { addresses, kafkaAddresses: servers } = cluster;
+  await using program = await KafkaProgram.start("confluent");
+  await using client = connect(addresses.join(","));
+  await startLoad(program, cluster, "orders");
+  await using group = await GroupRun.start({ client, servers, name: "billing", partitions: 4 });
+  const members = await Promise.all([group.join("confluent"), group.join("confluent")]);
+  await group.untilShared(...members);
+  const changes = members.map((member) => member.changes);
+  await using old = new VersionClient(released, addresses, "old client");
+  await using present = new VersionClient(PRESENT, addresses, "present client");
+
+  const commits = (): number[] =>
+    members.map(({ committed }) => [...committed.values()].reduce((sum, each) => sum + each, 0));
+  const progress = (): Promise<unknown> => {
+    const before = commits();
+    return Promise.all([
+      plan.progress?.(),
+      old.progress(),
+      present.progress(),
+      program.ask("progress", { count: ACKNOWLEDGEMENTS }),
+      group.until("a commit of each member", () =>
+        commits().every((sum, at) => sum > (before[at] ?? 0)),
+      ),
+    ]);
+  };
+
+  /** Through the server that was just replaced, a topic is created and gets a record that is erased. */
+  const topics: string[] = [];
+  const administer = async (at: number): Promise<void> => {
+    const name = `step-${topics.length}`;
+    await using own = cluster.only(at);
+    // Commands are not retried, so the server must know the leader, and later the topic.
+    const caughtUp = (): Promise<unknown> => own.offsets({ consistency: "linearizable" });
+    await caughtUp();
+    await using operator = new ClusterClient(addresses[at] ?? assert.fail());
+    await operator.ask("CreateTopic", { name, partitions: 1, settings: {} });
+    for (const value of ["erased", name]) await client.topic(name).produce({ value });
+    await caughtUp();
+    await operator.ask("EraseRecords", { log: name, partition: 0, from: 0, to: 1 });
+    topics.push(name);
+  };
+
+  for (const [version, check] of [
+    [upgraded, plan.afterUpgrade],
+    [released, plan.afterReturn],
+  ] as const) {
+    await replaceAll(cluster, version, progress, async (at, rest) => {
+      await administer(at);
+      await check?.(at, rest);
+    });
+  }
+
+  await Promise.all([old.finish(), present.finish(), stopLoad(program, cluster, "orders")]);
+  const count = await group.complete();
+  const changesAtEnd = members.map((member) => member.changes);
+  assert.deepEqual(changesAtEnd, changes, "there was no rebalance");
+  await Promise.all(members.map((member) => member.leave()));
+  group.assertOnce();
+  await group.assertCommitted(count);
+  for (const at of addresses.keys()) {
+    await using own = cluster.only(at);
+    for (const name of topics) {
+      const values: (string | null)[] = [];
+      for await (const record of own.topic(name).records({ consistency: "linearizable" })) {
+        values.push(record.value === null ? null : record.text());
+      }
+      assert.deepEqual(values, [null, name], `server ${at}`);
+    }
+  }
+}
