@@ -18,6 +18,11 @@ export class TransactionTimeouts {
   readonly #deps: TransactionTimeoutsDeps;
   /** Undefined unless this replica leads, or is a sole voter whose disk was full. */
   #deadlines: WeakMap<OpenTransaction, number> | undefined;
+  /**
+   * The time that was left when this replica ceased to lead. Without it, each election would give
+   * the grace period again, and a stall that causes one every few seconds would prevent the abort.
+   */
+  readonly #leftMs = new WeakMap<OpenTransaction, number>();
   #timer: { readonly atMs: number; readonly cancel: () => void } | undefined;
 
   constructor(deps: TransactionTimeoutsDeps) {
@@ -33,8 +38,8 @@ export class TransactionTimeouts {
     const nowMs = clock.monotonic();
     for (const { open, timeoutMs } of isInherited ? log.topics.transactions.open : opening) {
       if (open === undefined || deadlines.has(open)) continue;
-      const atMs =
-        nowMs + (isInherited ? restOf(timeoutMs, clock.now() - open.startedAt) : timeoutMs);
+      const restMs = isInherited ? restOf(timeoutMs, clock.now() - open.startedAt) : timeoutMs;
+      const atMs = nowMs + Math.min(restMs, this.#leftMs.get(open) ?? restMs);
       deadlines.set(open, atMs);
       this.#wakeAt(atMs, nowMs);
     }
@@ -42,6 +47,12 @@ export class TransactionTimeouts {
 
   /** Call this when the replica ceases to lead. */
   stop(): void {
+    const { log, clock } = this.#deps;
+    const deadlines = this.#deadlines;
+    for (const { open } of deadlines === undefined ? [] : log.topics.transactions.open) {
+      const atMs = open === undefined ? undefined : deadlines?.get(open);
+      if (atMs !== undefined) this.#leftMs.set(open as OpenTransaction, atMs - clock.monotonic());
+    }
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#deadlines = undefined;
