@@ -22,7 +22,7 @@ import {
   continueFeatures,
   copyOf,
   expectedOf,
-} from "../support/release-fixtures.ts";
+} from "../fixtures/releases.ts";
 import { produceStamped, storedState } from "../support/stored-state.ts";
 
 /** The first half of a topic's UUID comes from the cluster id, which a restore changes. */
@@ -98,11 +98,13 @@ test("a backup of a directory of release 0.2.0 restores whole", async (t) => {
 });
 
 test("an archive of version 1 restores whole, and its consumer and producers continue", async (t) => {
-  const archive = copyOf(t, "archive-1", "archive");
+  const archive1 = copyOf(t, "archive-1");
+  const archive = join(archive1, "archive");
   const packs = readdirSync(join(archive, "packs"));
   assert.ok(packs.some((name) => readFileSync(join(archive, "packs", name)).includes("person 5")));
   await using server = await startRestored(t, openStore(archive, { env: {} }));
-  assert.deepEqual(await stateOf(server), withoutClusterId(expectedOf("archive-1")));
+  const expected = readFileSync(join(archive1, "expected.json"), "utf8");
+  assert.deepEqual(await stateOf(server), withoutClusterId(JSON.parse(expected)));
   await assertProducers(server);
   await using client = connect(server.rpcAddress);
   const left: string[] = [];

@@ -12,7 +12,7 @@ import {
   continueFeatures,
   copyOf,
   expectedOf,
-} from "../support/release-fixtures.ts";
+} from "../fixtures/releases.ts";
 import { runCli } from "../support/server.ts";
 import { produceStamped, storedState } from "../support/stored-state.ts";
 import type { StoredFixture } from "../support/stored-state.ts";
