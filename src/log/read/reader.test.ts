@@ -1,7 +1,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { FaultDisk } from "../../../sim/disk/index.ts";
 import { Program, Server } from "../../../test/archive/log-program.ts";
-import { DIRECTORY } from "../../../test/log/workload.ts";
+import { ONE_SEGMENT, readEach, SEGMENT } from "../../../test/log/damage.ts";
+import { DIRECTORY, openOn, prepare } from "../../../test/log/workload.ts";
+import { encodeBatch, ENTRY_TYPE, seededRandom } from "../../base/index.ts";
 import { frameBytes } from "../format/entry.ts";
 import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import { OffsetIndex, TimeIndex } from "../segment/indexes.ts";
@@ -49,4 +52,27 @@ test("every read is right with an index of 0.2.0 that names an entry inside a ru
     assert.deepEqual(server.log.damage, []);
   }
   await server.log.close();
+});
+
+test("a search by the time of the append does not skip damaged records that may be new enough", async () => {
+  const disk = new FaultDisk({ random: seededRandom(1) });
+  await prepare(disk);
+  let log = await openOn(disk, ONE_SEGMENT);
+  for (let at = 0; at < 6; at++) {
+    const value = Buffer.from(`value ${at}`);
+    const payload = encodeBatch([{ value }], { nowMs: 1, baseOffset: at, leaderEpoch: 1 });
+    const place = { index: at + 1, term: 1, baseOffset: at, recordCount: 1 };
+    log.append({ ...place, type: ENTRY_TYPE.records, appendedAt: 10 * at, payload });
+    await log.sync();
+  }
+  await log.close();
+  const path = `${SEGMENT}.log`;
+  for (const text of ["value 2", "value 5"])
+    disk.medium.flipBit(path, 8 * Buffer.from(disk.medium.bytes(path)).indexOf(text));
+  log = await openOn(disk, ONE_SEGMENT);
+  const found = [];
+  for (const timeMs of [10, 20, 30, 40, 50]) found.push(await log.offsetAtTime(timeMs));
+  assert.deepEqual(found, [1, 2, 2, 4, 5]);
+  assert.equal((await readEach(log))[2], undefined);
+  await log.close();
 });

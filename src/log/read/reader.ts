@@ -31,6 +31,7 @@ interface Search {
   readonly hasSome: () => boolean;
   /** Whether the requested data is in this damaged range. Without it, the search passes over damage. */
   readonly isLost?: (range: DamagedRange) => boolean;
+  readonly onDamage?: (range: DamagedRange) => void;
   readonly chunkBytes: number;
   /** Search all entries, not only records of `default`. */
   readonly forEntries?: boolean;
@@ -125,25 +126,33 @@ export class Reader {
     return found;
   }
 
-  /** The base offset of the first batch appended at or after a time. */
+  /**
+   * The base offset of the first batch appended at or after a time. Damaged records count unless a later
+   * entry is older than the time, so that a reader gets their error and does not skip them.
+   */
   async offsetAtTime(timestampMs: number): Promise<number | undefined> {
     let found: number | undefined;
+    let lostFrom: number | undefined;
     await this.#searchFrom(this.#segments.forTime(timestampMs), {
       chunkBytes: 4096,
       hasSome: () => found !== undefined,
       from: async (segment) => {
+        // A segment is searched again if a wrong index has looked like damage.
+        if ((lostFrom ?? -1) >= segment.start.offset) lostFrom = undefined;
         const { offsets, times } = await segment.indexes();
         const before = times.offsetBefore(timestampMs);
         return before === undefined ? undefined : offsets.rowForOffset(before);
       },
       take: (entry) => {
-        if (entry.type === ENTRY_TYPE.records && entry.appendedAt >= timestampMs) {
-          found ??= entry.baseOffset;
-        }
+        if (entry.appendedAt < timestampMs) lostFrom = undefined;
+        else if (entry.type === ENTRY_TYPE.records) found ??= entry.baseOffset;
         return found !== undefined;
       },
+      onDamage: ({ fromOffset, toOffset }) => {
+        if (found === undefined && toOffset > fromOffset) lostFrom ??= fromOffset;
+      },
     });
-    return found;
+    return lostFrom ?? found;
   }
 
   /** The term of an entry in the log, or of the entry before the first one. */
@@ -209,6 +218,7 @@ export class Reader {
         return search.forEntries !== true && end >= segment.end.offset;
       },
       onDamage: (range) => {
+        search.onDamage?.(range);
         if (isLost(range)) lost ??= range;
         // Returns what was found before the damage. Later entries would not be consecutive.
         gap ||= lost !== undefined || (search.hasSome() && range.toIndex >= range.fromIndex);
