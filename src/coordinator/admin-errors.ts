@@ -83,8 +83,9 @@ export function notReading(name: string, topic: string, topics: readonly string[
 }
 
 export function searchTooLong(topic: string, partition: number): ProglogError {
-  const text = `the search by time has reached only partition ${partition} of ${topic}, and no offset was changed: reset one partition at a time`;
-  return new ProglogError("DEADLINE_EXCEEDED", text, { notAppended: true });
+  const reached = `partition ${partition} of ${topic}`;
+  const text = `the search by time has reached only ${reached}, and no offset was changed: try again, or reset one partition at a time`;
+  return new ProglogError("DEADLINE_EXCEEDED", text, { notAppended: true, details: { reached } });
 }
 
 /** This server cannot answer, and nothing was changed. */

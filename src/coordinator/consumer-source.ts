@@ -131,11 +131,11 @@ export class ConsumerSource implements GroupSource {
         "has one order for all partitions: give no partition, or a position too",
       );
     }
-    const { topics, searchEndMs } = this.#command;
+    const { topics } = this.#command;
     const offsets =
       to === undefined
         ? []
-        : await offsetsAt(partitionsOf(topics, topic, partition), to, searchEndMs);
+        : await offsetsAt(partitionsOf(topics, topic, partition), to, this.#command);
     const before = new Map(
       this.#table.describe(key, 0)?.partitions.map((each) => [each.partition, each.committed]),
     );

@@ -140,8 +140,8 @@ export class KafkaSource implements GroupSource {
     if (!topic)
       throw unsuitable(group, "belongs to Kafka's clients, so name its topic with --topic");
     if (to === "none") return this.#deleteOffsets(group, topic, partition);
-    const { topics, searchEndMs } = this.#command;
-    const offsets = await offsetsAt(partitionsOf(topics, topic, partition), to, searchEndMs);
+    const { topics } = this.#command;
+    const offsets = await offsetsAt(partitionsOf(topics, topic, partition), to, this.#command);
     const partitions = offsets.map((each) => ({
       partition: each.partition,
       oldOffset: positionOf(this.#table.offset(group, each)),

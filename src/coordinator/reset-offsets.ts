@@ -4,6 +4,7 @@ import type { GroupPosition } from "../base/index.ts";
 import { findPartition, firstAtTime } from "../service/index.ts";
 import type { PartitionReader, Topics } from "../service/index.ts";
 import { searchTooLong } from "./admin-errors.ts";
+import type { CommandContext } from "./group-source.ts";
 
 export interface NewOffset {
   readonly topicId: number;
@@ -11,17 +12,18 @@ export interface NewOffset {
   readonly offset: number;
 }
 
-/** Rejects if the search for a time is not complete at `endMs`, by `performance.now()`. */
+/** Rejects if the search for a time is not complete at the command's `searchEndMs`. */
 export async function offsetsAt(
   partitions: readonly PartitionReader[],
   to: GroupPosition,
-  endMs: number,
+  command: CommandContext,
 ): Promise<NewOffset[]> {
   const offsets: NewOffset[] = [];
   for (const log of partitions) {
     const { topic, topicId, partition } = log;
-    offsets.push({ topicId, partition, offset: await offsetAt(log, to) });
-    if (to instanceof Date && performance.now() > endMs) throw searchTooLong(topic, partition);
+    offsets.push({ topicId, partition, offset: await offsetAt(log, to, command) });
+    if (to instanceof Date && performance.now() > command.searchEndMs)
+      throw searchTooLong(topic, partition);
   }
   return offsets;
 }
@@ -39,13 +41,22 @@ export function partitionsOf(
 }
 
 /** The offset of a position, as for a consumer that begins there. */
-async function offsetAt(log: PartitionReader, to: GroupPosition): Promise<number> {
+async function offsetAt(
+  log: PartitionReader,
+  to: GroupPosition,
+  { access, searchEndMs: endMs }: CommandContext,
+): Promise<number> {
   if (to === "start") return log.lowestOffset;
   if (to === "end") return log.stableOffset;
   if (to instanceof Date) {
     // Records that are appended during the search must be read too.
     const end = log.stableOffset;
-    return (await firstAtTime(log, to.getTime()))?.offset ?? end;
+    const search = {
+      subject: access?.caller.subject ?? "",
+      isolation: "committed",
+      endMs,
+    } as const;
+    return (await firstAtTime(log, to.getTime(), search))?.offset ?? end;
   }
   const { topic, partition, lowestOffset: lowest, highWatermark: next } = log;
   if (to >= lowest && to <= next) return to;

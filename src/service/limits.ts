@@ -75,19 +75,21 @@ export const largeBatchCheckMs = 10;
  */
 export const largeBatchPatienceMs = 10_000;
 
-/** For this many bytes, a search by the times of records relies on neither headers nor clocks. */
-export const searchThoroughBytes: number = 4 * MiB;
-/** It begins at the start of a partition if at most so many records were appended before the time. */
-export const searchLookBackRecordsMax = 10_000;
-/** Records that it looks at in one turn of the event loop. */
-export const searchRecordsPerTurn = 20_000;
-
-/** How far a search for a time looks behind the place where the log found it, and in which steps. */
-export const kafkaSearchBytesMax: number = 64 * MiB;
+/** One read of a search by the timestamps of records, and so the usual size of a span of its index. */
+export const timeSpanBytes: number = 1 * MiB;
+/** A step of such a search ends with the batch that brings it to this size after decompression. */
+export const timeStepInflatedBytesMax: number = 16 * MiB;
+/** The spans of one index, and of all in a process. The latter leaves one to each of two per partition. */
+export const timeSpansPerIndexMax = 16_384;
+export const timeSpansMax = 500_000;
+/** Searches by time of one subject that wait for their next step. */
+export const timeSearchesWaitingPerSubjectMax = 10_000;
+/** The time for the searches of one ListOffsets request. Kafka's clients wait for 30 s by default. */
+export const kafkaSearchMs = 20_000;
+/** One read of the stored groups. */
 export const kafkaSearchStepBytes: number = 256 * KiB;
-
-/** How far the clock of a producer may be ahead, for searches by time. */
-export const kafkaClockAheadMs = 10_000;
+/** Records that a search looks at in one turn of the event loop. */
+export const searchRecordsPerTurn = 20_000;
 
 /** One page of a search for text ends after this time, or when it has read and decompressed so much. */
 export const searchPageMs = 500;

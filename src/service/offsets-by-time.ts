@@ -1,23 +1,27 @@
 /**
- * Finds records by their own times, which producers set, for ListOffsets and for resets of groups. The
- * log has an index only for the times of appends, so these searches read records, within limits.
+ * Finds records by their own timestamps, which producers set in any order, for ListOffsets and for resets
+ * of groups. The log has an index only for the times of appends. So a search reads the records that the
+ * partition's `TimestampIndex` cannot exclude, and notes there what it has seen.
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   BATCH_ATTRIBUTES,
-  batchBaseOffset,
   batchEndOffset,
   isCompressed,
   isGapBatch,
-  lacksNewestTime,
+  isMarkerBatch,
+  ProglogError,
   readBatchHeader,
   Semaphore,
 } from "../base/index.ts";
 import type { Isolation } from "../base/index.ts";
 import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "../compression/index.ts";
-import type { PartitionReader } from "./topics.ts";
 import * as limits from "./limits.ts";
 import { processMeter } from "./memory/meter.ts";
+import { SearchTurns } from "./search/search-turns.ts";
+import { SpanBudget } from "./timestamp-index.ts";
+import type { TimestampIndex } from "./timestamp-index.ts";
+import type { PartitionReader } from "./topics.ts";
 
 export interface TimedOffset {
   readonly offset: number;
@@ -25,204 +29,201 @@ export interface TimedOffset {
   readonly timestamp: number;
 }
 
-/** The memory of a search: one read, and one small batch after decompression. */
+export interface TimeSearch {
+  /** Empty if it is not known. */
+  readonly subject: string;
+  /** With `uncommitted`, the records of open and aborted transactions count too. */
+  readonly isolation: Isolation;
+  /**
+   * After this time, by `performance.now()`, the search rejects with `DEADLINE_EXCEEDED` if it must read
+   * more. The next one continues its work.
+   */
+  readonly endMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** The memory of a step: one read, and one small batch after decompression. */
 export const SEARCH_MEMORY_BYTES: number = limits.batchBytesMax + limits.smallInflatedBytesMax;
 
-/**
- * The first record with this time or a later one; undefined if there is none.
- *
- * A record's time is before its append, unless the producer's clock is ahead. So the search skips
- * records that were appended `limits.kafkaClockAheadMs` before the time, unless they are few. After
- * `limits.kafkaSearchBytesMax` it answers the offset that it has reached: consumers may read too much.
- * With `uncommitted`, it also finds the records of open and aborted transactions.
- */
+// All servers of a process share these, as they share the meter.
+const budget = new SpanBudget();
+const turns = new SearchTurns(limits.timeSearchesWaitingPerSubjectMax);
+const largeTurns = new Semaphore(1);
+/** A topic that is created again has other readers, and so other indexes. */
+const indexes: Record<Isolation, WeakMap<PartitionReader, TimestampIndex>> = {
+  committed: new WeakMap(),
+  uncommitted: new WeakMap(),
+};
+
+/** The first record with this timestamp or a later one; undefined if there is none. */
 export async function firstAtTime(
   log: PartitionReader,
-  timestamp: number,
-  signal?: AbortSignal,
-  isolation?: Isolation,
+  timestampMs: number,
+  search: TimeSearch,
 ): Promise<TimedOffset | undefined> {
-  const end = endOf(log, isolation);
-  const found: TimedOffset[] = [];
-  const search = new Search(log, signal, isolation, {
-    wantedFrom: () => timestamp,
-    take: (record) => {
-      found.push(record);
-      return true;
-    },
-  });
-  const appended = await log.offsetAtTime(timestamp - limits.kafkaClockAheadMs, signal);
-  const start = Math.min(appended ?? end, end);
-  let next = log.lowestOffset;
-  if (start - next <= limits.searchLookBackRecordsMax) {
-    next = await search.walk(next, start, limits.searchThoroughBytes);
-  }
-  if (found.length > 0) return found[0];
-  next = await search.walk(Math.max(next, start), end, limits.kafkaSearchBytesMax);
-  return found[0] ?? (next < end ? { offset: next, timestamp } : undefined);
+  return firstBefore(endOf(log, search), log, timestampMs, search);
 }
 
-/**
- * The first record with the largest time; undefined if no record has a time. The search goes back from
- * the end until earlier records were appended too early to have it, or for `limits.kafkaSearchBytesMax`.
- */
+/** The first record with the largest timestamp; undefined if no record has one. */
 export async function newestRecord(
   log: PartitionReader,
-  signal?: AbortSignal,
-  isolation?: Isolation,
+  search: TimeSearch,
 ): Promise<TimedOffset | undefined> {
-  let newest: TimedOffset | undefined;
-  const wantedFrom = (): number => newest?.timestamp ?? 0;
-  const search = new Search(log, signal, isolation, {
-    wantedFrom,
-    take: (record) => {
-      const isTie = record.timestamp === newest?.timestamp && record.offset > newest.offset;
-      if (!isTie) newest = record;
-      return false;
-    },
-  });
-  let end = endOf(log, isolation);
-  for (let count = 1; end > log.lowestOffset; count *= 2) {
-    await search.walk(end - count, end, limits.kafkaSearchBytesMax);
-    end = Math.min(end - count, search.firstOffset);
-    if (search.spentBytes >= limits.kafkaSearchBytesMax) break;
-    if (search.spentBytes < limits.searchThoroughBytes) continue;
-    const start = await log.offsetAtTime(wantedFrom() - limits.kafkaClockAheadMs, signal);
-    if (start === undefined || start >= end) break;
+  const end = endOf(log, search);
+  // A search that finds no record at the upper bound has lowered that bound.
+  for (;;) {
+    const boundMs = indexOf(log, search).newestBefore(end);
+    if (boundMs < 0) return undefined;
+    const found = await firstBefore(end, log, boundMs, search);
+    if (found !== undefined) return found;
   }
-  return newest;
 }
 
-function endOf(log: PartitionReader, isolation: Isolation | undefined): number {
+function endOf(log: PartitionReader, { isolation }: TimeSearch): number {
   return isolation === "uncommitted" ? log.highWatermark : log.stableOffset;
 }
 
-interface Visitor {
-  /** Records with an earlier time are skipped. */
-  readonly wantedFrom: () => number;
-  /** Returns true to end the walk. */
-  readonly take: (record: TimedOffset) => boolean;
+function indexOf(log: PartitionReader, { isolation }: TimeSearch): TimestampIndex {
+  const index = indexes[isolation].get(log) ?? budget.open();
+  indexes[isolation].set(log, index);
+  index.startAt(log.lowestOffset);
+  return index;
 }
 
-/** One large batch at a time is in memory for searches, in the whole process. */
-const largeTurns = new Semaphore(1);
+async function firstBefore(
+  end: number,
+  log: PartitionReader,
+  timestampMs: number,
+  search: TimeSearch,
+): Promise<TimedOffset | undefined> {
+  let next = 0;
+  const mustRead = (): boolean => {
+    next = indexOf(log, search).candidate(Math.max(next, log.lowestOffset), timestampMs);
+    return next < end;
+  };
+  while (mustRead()) {
+    const found = await turns.run(search.subject, async () => {
+      // Other searches may have read these records during the wait.
+      if (!mustRead()) return undefined;
+      if (performance.now() > search.endMs) throw unfinished(log, next, end);
+      const step = new Step(next, end, timestampMs);
+      await withMemory(SEARCH_MEMORY_BYTES, () => step.run(log, search));
+      const { to, newestMs, bytes } = step;
+      if (to > next) budget.note(indexOf(log, search), next, { to, newestMs, bytes });
+      next = to;
+      // A read from memory does not pass through the event loop.
+      await nextTurn();
+      return step.found;
+    });
+    if (found !== undefined) return found;
+  }
+  return undefined;
+}
 
-/** Visits the records of a partition, and counts the bytes that it reads and decompresses. */
-class Search {
-  spentBytes = 0;
-  /** The lowest offset of all batches that were visited. */
-  firstOffset = Infinity;
-  readonly #log: PartitionReader;
-  readonly #signal: AbortSignal | undefined;
-  readonly #isolation: Isolation | undefined;
-  readonly #visitor: Visitor;
+function unfinished({ topic, partition }: PartitionReader, at: number, end: number): ProglogError {
+  const reached = `offset ${at} of ${end} in partition ${partition} of ${topic}`;
+  const message = `the search by time has reached only ${reached}: try again, and it continues there`;
+  return new ProglogError("DEADLINE_EXCEEDED", message, {
+    notAppended: true,
+    details: { reached },
+  });
+}
 
-  constructor(
-    log: PartitionReader,
-    signal: AbortSignal | undefined,
-    isolation: Isolation | undefined,
-    visitor: Visitor,
-  ) {
-    this.#isolation = isolation;
-    this.#log = log;
-    this.#signal = signal;
-    this.#visitor = visitor;
+/** The memory is returned in a moment in any case, so the meter has nothing to close. */
+async function withMemory<T>(bytes: number, work: () => Promise<T>): Promise<T> {
+  const account = processMeter().open(() => undefined);
+  try {
+    account.hold(bytes);
+    return await work();
+  } finally {
+    account.close();
+  }
+}
+
+/**
+ * One read of a search. It looks at every record, because the newest time in a header can be the
+ * producer's claim: in batches that release 0.2.0 has stored, and in those with snappy, lz4 or zstd.
+ */
+class Step {
+  found: TimedOffset | undefined;
+  /** The span of the batches that it has passed; it stays empty if a record is found. */
+  to: number;
+  newestMs = -Infinity;
+  bytes = 0;
+  readonly #from: number;
+  readonly #end: number;
+  readonly #wantedMs: number;
+
+  constructor(from: number, end: number, wantedMs: number) {
+    this.to = this.#from = from;
+    this.#end = end;
+    this.#wantedMs = wantedMs;
   }
 
-  /** Visits whole batches until `bytesMax` are spent, and returns the offset that it has reached. */
-  async walk(from: number, to: number, bytesMax: number): Promise<number> {
-    let next = from;
-    while ((next = Math.max(next, this.#log.lowestOffset)) < to) {
-      const batches = await this.#read(next);
-      for (const batch of batches) {
-        if (next >= to || this.spentBytes >= bytesMax) return next;
-        this.firstOffset = Math.min(this.firstOffset, batchBaseOffset(batch));
-        if (await this.#visit(batch)) return next;
-        next = batchEndOffset(batch);
-      }
-      // A gap batch does not tell how much was read for it.
-      if (batches.some(isGapBatch)) this.spentBytes += limits.kafkaSearchStepBytes;
-      if (next < to) await nextTurn();
-    }
-    return next;
-  }
-
-  /** No batches if retention has deleted the offset meanwhile. */
-  async #read(offset: number): Promise<readonly Uint8Array[]> {
+  async run(log: PartitionReader, { signal, isolation }: TimeSearch): Promise<void> {
+    let batches: readonly Uint8Array[];
     try {
-      return await this.#log.read(
-        offset,
-        limits.kafkaSearchStepBytes,
-        this.#signal,
-        this.#isolation,
-      );
+      batches = await log.read(this.#from, limits.timeSpanBytes, signal, isolation);
     } catch (error) {
-      if (offset < this.#log.lowestOffset) return [];
+      // Retention has deleted the offset meanwhile.
+      if (this.#from < log.lowestOffset) return;
       throw error;
     }
+    let reached = this.#from;
+    for (const batch of batches) {
+      this.bytes += batch.length;
+      if (isCompressed(batch)) await this.#visitCompressed(batch);
+      else if (!isMarkerBatch(batch)) await this.#visit(batch, undefined);
+      if (this.found !== undefined) return;
+      reached = Math.min(batchEndOffset(batch), this.#end);
+      if (reached === this.#end || this.bytes >= limits.timeStepInflatedBytesMax) break;
+    }
+    this.to = reached;
+    // A gap batch does not tell how much was read for it.
+    if (reached < this.#end && batches.some(isGapBatch))
+      this.bytes = Math.max(this.bytes, limits.timeSpanBytes);
   }
 
-  /**
-   * The newest time in a header can be the producer's claim: in batches that release 0.2.0 has stored,
-   * and in those that are not decompressed at their append. A search relies on it only when it gets long.
-   */
-  async #visit(batch: Uint8Array): Promise<boolean> {
-    const header = readBatchHeader(batch);
-    const wantedFrom = this.#visitor.wantedFrom();
-    const mayHave = header.maxTimestamp >= wantedFrom || lacksNewestTime(header);
-    const isThorough = this.spentBytes < limits.searchThoroughBytes;
-    this.spentBytes += batch.length;
-    const isMarker = (header.attributes & BATCH_ATTRIBUTES.control) !== 0;
-    if (isMarker || header.recordCount === 0 || (!mayHave && !isThorough)) return false;
-    const isDone = isCompressed(batch)
-      ? await this.#visitCompressed(batch, mayHave)
-      : await this.#visitRecords(batch, undefined);
-    if (isDone !== undefined) return isDone;
-    // Without the records, the batch counts as a whole, so that a consumer misses none of them.
-    const offset = Math.max(header.baseOffset, this.#log.lowestOffset);
-    const timestamp = Math.max(header.maxTimestamp, header.baseTimestamp, wantedFrom);
-    return mayHave && this.#visitor.take({ offset, timestamp });
-  }
-
-  /** Undefined if the batch is unreadable, or large and not worth it or without memory. */
-  async #visitCompressed(batch: Uint8Array, isWorth: boolean): Promise<boolean | undefined> {
+  async #visitCompressed(batch: Uint8Array): Promise<void> {
     try {
       const small = await inflateSmallBatch(batch);
-      if (small !== undefined) return await this.#visitRecords(batch, small.records);
-      this.spentBytes += limits.smallInflatedBytesMax;
-      return isWorth ? await largeTurns.run(() => this.#visitLarge(batch)) : undefined;
+      if (small !== undefined) await this.#visit(batch, small.records);
+      else await largeTurns.run(() => this.#visitLarge(batch));
     } catch (error) {
       if (!isUnreadable(error)) throw error;
-      this.spentBytes += limits.smallInflatedBytesMax;
-      return undefined;
+      this.bytes += limits.timeStepInflatedBytesMax;
+      // Without its records, the batch counts as a whole, so that a consumer misses none of them.
+      const { attributes, baseOffset, baseTimestamp, maxTimestamp } = readBatchHeader(batch);
+      const isStamped = (attributes & BATCH_ATTRIBUTES.logAppendTime) !== 0;
+      const timestamp = isStamped ? maxTimestamp : Math.max(baseTimestamp, maxTimestamp);
+      this.#take(Math.max(baseOffset, this.#from), timestamp);
     }
   }
 
-  async #visitLarge(batch: Uint8Array): Promise<boolean | undefined> {
-    const meter = processMeter();
-    const shareBytes = Math.floor(limits.largeBatchMeterShare * meter.bytesMax);
-    const bytesMax = Math.min(limits.readableBatchBytesMax, shareBytes);
-    if (meter.free < bytesMax || this.#signal?.aborted === true) return undefined;
-    // The memory is returned in a moment in any case, so the meter has nothing to close.
-    const account = meter.open(() => undefined);
-    try {
-      account.hold(bytesMax);
-      return await this.#visitRecords(batch, (await inflateBatch(batch, bytesMax)).records);
-    } finally {
-      account.close();
+  #visitLarge(batch: Uint8Array): Promise<void> {
+    const { bytesMax, free } = processMeter();
+    const shareBytes = Math.floor(limits.largeBatchMeterShare * bytesMax);
+    const bytes = Math.min(limits.readableBatchBytesMax, shareBytes);
+    if (free < bytes) {
+      const message = "the server has no memory to search a large batch by time: try again";
+      throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
     }
+    return withMemory(bytes, async () => this.#visit(batch, (await inflateBatch(batch)).records));
   }
 
-  async #visitRecords(batch: Uint8Array, inflated: Uint8Array | undefined): Promise<boolean> {
-    this.spentBytes += inflated?.length ?? 0;
+  async #visit(batch: Uint8Array, inflated: Uint8Array | undefined): Promise<void> {
+    this.bytes += inflated?.length ?? 0;
     const cursor = cursorIn(batch, inflated);
-    cursor.skipTo(this.#log.lowestOffset);
-    for (let seen = 1; cursor.next(); seen++) {
+    cursor.skipTo(this.#from);
+    for (let seen = 1; this.found === undefined && cursor.next(); seen++) {
+      if (cursor.offset >= this.#end) return;
+      this.#take(cursor.offset, cursor.timestampMs);
       if (seen % limits.searchRecordsPerTurn === 0) await nextTurn();
-      const { offset, timestampMs: timestamp } = cursor;
-      if (timestamp < this.#visitor.wantedFrom()) continue;
-      if (this.#visitor.take({ offset, timestamp })) return true;
     }
-    return false;
+  }
+
+  #take(offset: number, timestamp: number): void {
+    if (timestamp >= this.#wantedMs) this.found = { offset, timestamp };
+    else if (timestamp > this.newestMs) this.newestMs = timestamp;
   }
 }

@@ -1,7 +1,7 @@
 import { Option } from "commander";
 import type { Command } from "commander";
 import { CONSUMER_ORDERS } from "../../api/index.ts";
-import { ALL_PARTITIONS, printable } from "../../base/index.ts";
+import { ALL_PARTITIONS, printable, ProglogError } from "../../base/index.ts";
 import type { ConsumerOrder } from "../../base/index.ts";
 import type { ClusterClient, GroupSummary, Position } from "../../client/index.ts";
 import {
@@ -139,15 +139,32 @@ export function define(command: Command, run: Run): void {
     );
 }
 
+/** Repeats a reset as long as its search by time is unfinished and gets further. */
+async function whileSearching<T>({ terminal }: Context, ask: () => Promise<T>): Promise<T> {
+  for (let last: string | undefined; ;) {
+    try {
+      return await ask();
+    } catch (error) {
+      const reached = error instanceof ProglogError ? error.details["reached"] : undefined;
+      if (reached === undefined || reached === last) throw error;
+      terminal.say(`the search by time has reached ${reached}`);
+      last = reached;
+    }
+  }
+}
+
 async function reset(
-  { signal, json, out }: Context,
+  context: Context,
   cluster: ClusterClient,
   options: GroupOptions,
   group: string,
 ): Promise<void> {
+  const { signal, json, out } = context;
   const { to, order } = options;
   const request = { group, topic: options.topic, partition: numberOf(options), to, order };
-  const answer = await cluster.ask("ResetGroup", request, { signal });
+  const answer = await whileSearching(context, () =>
+    cluster.ask("ResetGroup", request, { signal }),
+  );
   const { partitions } = answer;
   const topic = options.topic ?? answer.topic;
   if (json) {

@@ -1,11 +1,11 @@
-import { ProglogError } from "../../base/index.ts";
-import type { Isolation } from "../../base/index.ts";
-import { firstAtTime, newestRecord, SEARCH_MEMORY_BYTES } from "../../service/index.ts";
+import { ProglogError, Semaphore } from "../../base/index.ts";
+import { firstAtTime, newestRecord } from "../../service/index.ts";
 import type { PartitionReader, TimedOffset } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { epochError } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { dataErrorOf, KAFKA_ERROR } from "../errors.ts";
+import * as limits from "../limits.ts";
 import type { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "../messages/index.ts";
 import { answerPartitions } from "./elements.ts";
 import { isolationOf } from "./isolation.ts";
@@ -17,24 +17,21 @@ const NOTHING: TimedOffset = { offset: -1, timestamp: NO_TIME };
 
 type Find = (
   log: PartitionReader,
-  call: KafkaCall,
-  isolation: Isolation,
-) => TimedOffset | Promise<TimedOffset>;
+  search: Parameters<typeof newestRecord>[1],
+) => TimedOffset | Promise<TimedOffset | undefined>;
 
 const start: Find = (log) => ({ offset: log.lowestOffset, timestamp: NO_TIME });
-const end: Find = (log, _call, isolation) => ({
+const end: Find = (log, { isolation }) => ({
   offset: isolation === "committed" ? log.stableOffset : log.highWatermark,
   timestamp: NO_TIME,
 });
-const newest: Find = (log, call, isolation) =>
-  search(call, () => newestRecord(log, call.ending, isolation));
 
 /** What negative times ask for, and the first version with each. There is no remote storage. */
 const SPECIAL_TIMES: ReadonlyMap<number, { readonly since: number; readonly find: Find }> = new Map(
   [
     [-1, { since: 1, find: end }],
     [-2, { since: 1, find: start }],
-    [-3, { since: 7, find: newest }],
+    [-3, { since: 7, find: newestRecord }],
     // The first offset on the local disk, the last one in remote storage, and the next one to upload.
     [-4, { since: 8, find: start }],
     [-5, { since: 9, find: () => NOTHING }],
@@ -48,7 +45,14 @@ export async function listOffsets(
   call: KafkaCall,
 ): Promise<ResponseOf<typeof LIST_OFFSETS>> {
   const access = call.access();
-  const isolation = isolationOf(isolationLevel);
+  const search = {
+    subject: call.origin.subject,
+    isolation: isolationOf(isolationLevel),
+    endMs: performance.now() + limits.kafkaSearchMs,
+    signal: call.ending,
+  };
+  // A request for many partitions gets no more turns than a request for one.
+  const oneAtATime = new Semaphore(1);
   const { term } = call.topics.servers();
   const answers = await answerPartitions(topics, async (asked, { name }) => {
     const { partitionIndex, currentLeaderEpoch, timestamp } = asked;
@@ -63,8 +67,10 @@ export async function listOffsets(
       return { partitionIndex, errorCode: KAFKA_ERROR.unsupportedVersion };
     }
     try {
-      const found = await (special?.find(log, call, isolation) ??
-        search(call, () => firstAtTime(log, timestamp, call.ending, isolation)));
+      const found =
+        (await oneAtATime.run(
+          async () => special?.find(log, search) ?? firstAtTime(log, timestamp, search),
+        )) ?? NOTHING;
       const leaderEpoch = found.offset === NOTHING.offset ? NO_EPOCH : term;
       return { partitionIndex, errorCode: KAFKA_ERROR.none, ...found, leaderEpoch };
     } catch (error) {
@@ -72,13 +78,6 @@ export async function listOffsets(
     }
   });
   return { topics: answers };
-}
-
-async function search(
-  { room }: KafkaCall,
-  run: () => Promise<TimedOffset | undefined>,
-): Promise<TimedOffset> {
-  return (await room.reading(SEARCH_MEMORY_BYTES, run)) ?? NOTHING;
 }
 
 /**

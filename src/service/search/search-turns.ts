@@ -5,6 +5,11 @@ import * as limits from "../limits.ts";
 export class SearchTurns {
   readonly #all = new Semaphore(limits.searchesMax);
   readonly #bySubject = new Map<string, { readonly turns: Semaphore; count: number }>();
+  readonly #waitingMax: number;
+
+  constructor(waitingPerSubjectMax: number = limits.searchesWaitingPerSubjectMax) {
+    this.#waitingMax = waitingPerSubjectMax;
+  }
 
   /** Rejects with `RESOURCE_EXHAUSTED` if too many searches of the subject wait. */
   async run<T>(subject: string, search: () => Promise<T>): Promise<T> {
@@ -12,7 +17,7 @@ export class SearchTurns {
       turns: new Semaphore(limits.searchesPerSubjectMax),
       count: 0,
     };
-    if (own.count >= limits.searchesPerSubjectMax + limits.searchesWaitingPerSubjectMax) {
+    if (own.count >= limits.searchesPerSubjectMax + this.#waitingMax) {
       const message = `${own.count} searches of this client run or wait: retry later or on another server`;
       throw new ProglogError("RESOURCE_EXHAUSTED", message);
     }
