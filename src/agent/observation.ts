@@ -1,7 +1,8 @@
-import { systemClock } from "../base/index.ts";
+import { silentObserver, systemClock } from "../base/index.ts";
 import type { CallObserver, Clock, Observer, Span } from "../base/index.ts";
 import { startTelemetry } from "../telemetry/index.ts";
 import type { LineSink, Telemetry, TelemetryOptions } from "../telemetry/index.ts";
+import { LOOPBACK_INCOMPLETE } from "../transport/index.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import * as limits from "./limits.ts";
 
@@ -15,13 +16,23 @@ export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporter
   readonly version?: string | undefined;
 }
 
+/** A server without logs, such as a test server, still reports that its clients can reach another program. */
+const WITHOUT_LOGS: Observer = {
+  ...silentObserver,
+  log: (_level, event, fields) => {
+    if (event !== LOOPBACK_INCOMPLETE) return;
+    process.emitWarning(String(fields?.["reason"]), "ProglogWarning");
+  },
+};
+
 /** Starts logs, metrics and traces as the settings say. */
 export function startObservation(
   config: AgentConfig,
   instance: string,
   options: ObservationOptions,
 ): Telemetry {
-  const { logs, observer: also, version = "", spanExporters, env } = options;
+  const { logs, version = "", spanExporters, env } = options;
+  const also = options.observer ?? (logs === undefined ? WITHOUT_LOGS : undefined);
   const telemetry = startTelemetry({
     logs,
     logLevel: config.logLevel,

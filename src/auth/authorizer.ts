@@ -1,7 +1,7 @@
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { TLSSocket } from "node:tls";
-import { ProglogError } from "../base/index.ts";
+import { formatAddress, ProglogError } from "../base/index.ts";
 import { identityOf } from "./identity.ts";
 import type { Identity, IdentityRules } from "./identity.ts";
 import { ANY_LOG, namesOf } from "./policy/policy.ts";
@@ -207,7 +207,7 @@ export class Authorizer {
 
 function addressOf(socket: Duplex): string {
   const { remoteAddress = "unknown", remotePort = 0 } = socket as Partial<Socket>;
-  return `${remoteAddress}:${remotePort}`;
+  return formatAddress(remoteAddress, remotePort);
 }
 
 function anonymous(reason: string): Identity {

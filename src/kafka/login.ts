@@ -1,6 +1,6 @@
 import type { Socket } from "node:net";
 import { TLSSocket } from "node:tls";
-import { ProglogError } from "../base/index.ts";
+import { formatAddress, ProglogError } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import type { Caller, Gate } from "../service/index.ts";
 import { KAFKA_ERROR } from "./errors.ts";
@@ -152,7 +152,7 @@ export class Login {
     observer.count("access_denied_total");
     observer.log("warn", "access.denied", {
       subject: subject.slice(0, limits.errorTextCharsMax),
-      peer: `${remoteAddress}:${remotePort}`,
+      peer: formatAddress(remoteAddress, remotePort),
       method: "kafka/SaslAuthenticate",
       code,
       reason: message,

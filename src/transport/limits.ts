@@ -7,6 +7,8 @@ export * from "../raft/limits.ts";
 const KiB = 1024;
 const MiB = 1024 * KiB;
 
+/** Ports that the system is asked for, until one is free on both addresses of `localhost`. */
+export const freePortAttemptsMax = 16;
 /** Connections on a port without a known protocol. A new one replaces the oldest. */
 export const handshakesMax = 4_096;
 /**

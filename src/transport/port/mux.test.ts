@@ -7,6 +7,7 @@ import { connect } from "node:net";
 import type { Socket } from "node:net";
 import { test } from "node:test";
 import fc from "fast-check";
+import { needsIpv6 } from "../../../test/support/loopback.ts";
 import { silentObserver } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import { http1Protocol, http2Protocol, Mux, sniffPrefix } from "../index.ts";
@@ -297,4 +298,14 @@ test("prefixes give `maybe`, complete starts `yes`, and everything else `no`", (
   for (const start of ["get / ", "PRI * ", "\x16\x03\x01", "GETS /"]) {
     assert.equal(sniffHttp1(Buffer.from(start)), "no");
   }
+});
+
+test("both addresses of localhost share the limit of connections", needsIpv6, async () => {
+  await using mux = await Mux.listen({ ...loopback, protocols: [taking("a")], connectionsMax: 1 });
+  const first = connect(mux.address.port, "::1").on("error", () => undefined);
+  first.write("a");
+  assert.equal(await read(first, 1), "a");
+  await closing(dial(mux).resume());
+  assert.equal(mux.connections, 1);
+  first.destroy();
 });

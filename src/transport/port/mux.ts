@@ -1,14 +1,13 @@
-import { once } from "node:events";
 import type { Server as HttpServer } from "node:http";
-import { createServer } from "node:net";
-import type { AddressInfo, Server, Socket } from "node:net";
+import type { AddressInfo, Socket } from "node:net";
 import type { SecureContextOptions, TLSSocket } from "node:tls";
 import { assert, silentObserver, systemClock } from "../../base/index.ts";
 import type { Clock, Observer } from "../../base/index.ts";
 import * as limits from "../limits.ts";
-import { bindError } from "./address.ts";
 import { processSlots } from "./connection-slots.ts";
 import type { ConnectionSlots } from "./connection-slots.ts";
+import { openPort } from "./listen.ts";
+import type { OpenPort } from "./listen.ts";
 import { sniffHttp1, sniffHttp2, sniffTls } from "./sniff.ts";
 import type { Verdict } from "./sniff.ts";
 import { TlsListener } from "./tls-listener.ts";
@@ -48,6 +47,7 @@ export function http1Protocol(server: HttpServer): Protocol {
 }
 
 export interface MuxOptions {
+  /** An address of `localhost` stands for both, see `openPort`. */
   readonly host: string;
   /** 0 for any free port. */
   readonly port: number;
@@ -70,13 +70,14 @@ export interface MuxOptions {
  * `limits.handshakeTimeoutMs`, are closed.
  */
 export class Mux implements AsyncDisposable {
-  readonly #server: Server;
+  #port: OpenPort | undefined;
   readonly #sockets = new Set<Socket>();
   readonly #protocols: readonly Protocol[];
   readonly #clock: Clock;
   readonly #observer: Observer;
   readonly #refusals: RefusalLog;
   readonly #tls: TlsListener | undefined;
+  readonly #connectionsMax: number;
   readonly #handshakesMax: number;
   readonly #slots: ConnectionSlots;
   #leaveSlots: (() => void) | undefined;
@@ -90,9 +91,7 @@ export class Mux implements AsyncDisposable {
     this.#refusals = new RefusalLog(this.#observer, this.#clock);
     this.#handshakesMax = options.handshakesMax ?? limits.handshakesMax;
     this.#slots = options.slots ?? processSlots();
-    this.#server = createServer({ noDelay: true }, (socket) => {
-      this.#take(socket);
-    });
+    this.#connectionsMax = options.connectionsMax ?? limits.connectionsMax;
     this.#tls =
       options.tls &&
       new TlsListener(options.tls, {
@@ -100,31 +99,21 @@ export class Mux implements AsyncDisposable {
         onSecure: (socket) => this.#route(socket),
         onRefused: (refusal) => this.#refusals.refused(refusal),
       });
-    this.#server.maxConnections = options.connectionsMax ?? limits.connectionsMax;
-    this.#server.on("drop", () => this.#refused("too many connections"));
   }
 
   /** Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if the address is not available. */
   static async listen(options: MuxOptions): Promise<Mux> {
     const mux = new Mux(options);
-    mux.#server.listen(options.port, options.host);
-    try {
-      await once(mux.#server, "listening");
-    } catch (cause) {
-      throw bindError(options.host, options.port, cause);
-    }
+    const { host, port } = options;
+    const accept = (socket: Socket): void => mux.#take(socket);
+    mux.#port = await openPort({ host, port, observer: mux.#observer, accept });
     mux.#leaveSlots = mux.#slots.onFull(() => mux.#closeIdle());
-    // A failed accept (no file descriptors left) must not end the process.
-    mux.#server.on("error", (error) => {
-      mux.#observer.log("error", "listener.failed", { error: error.message });
-    });
     return mux;
   }
 
   get address(): AddressInfo {
-    const address = this.#server.address();
-    assert(address !== null && typeof address === "object", "a listening port has an address");
-    return address;
+    assert(this.#port !== undefined, "a port is returned only after it is open");
+    return this.#port.address;
   }
 
   /** The number of open connections, including those without a known protocol. */
@@ -140,7 +129,7 @@ export class Mux implements AsyncDisposable {
   /** Accepts no new connections. Existing ones remain open. */
   stop(): void {
     this.#leaveSlots?.();
-    if (this.#server.listening) this.#server.close();
+    this.#port?.stop();
   }
 
   /** Closes all connections. */
@@ -161,6 +150,11 @@ export class Mux implements AsyncDisposable {
     // A connection may fail at any time, whichever component has it. This is not an error of the
     // server.
     socket.on("error", () => undefined);
+    if (this.#sockets.size >= this.#connectionsMax) {
+      socket.destroy();
+      this.#refused("too many connections");
+      return;
+    }
     if (!this.#slots.take(socket)) {
       socket.destroy();
       this.#refusedFull();

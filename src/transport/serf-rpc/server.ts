@@ -1,10 +1,10 @@
-import { once } from "node:events";
-import { createServer } from "node:net";
-import type { AddressInfo, Server, Socket } from "node:net";
-import { ProglogError, systemClock } from "../../base/index.ts";
+import type { Socket } from "node:net";
+import { assert, ProglogError, systemClock } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import * as limits from "../limits.ts";
-import { bindError, formatIp, isLoopbackIp, resolveHost } from "../port/address.ts";
+import { isLoopbackIp, resolveHost } from "../port/address.ts";
+import { openPort } from "../port/listen.ts";
+import type { OpenPort } from "../port/listen.ts";
 import { IpcConnection } from "./connection.ts";
 import type { IpcLog } from "./log.ts";
 import type { IpcMembership } from "./port.ts";
@@ -31,9 +31,9 @@ export interface IpcServerOptions {
  * documentation.
  */
 export class IpcServer implements AsyncDisposable {
-  readonly #server: Server;
+  #port: OpenPort | undefined;
   readonly #options: IpcServerOptions;
-  readonly #connections = new Set<IpcConnection>();
+  readonly #connections = new Map<Socket, IpcConnection>();
 
   /**
    * Throws `ADDRESS_IN_USE`, or `CONFIGURATION` if the address is not loopback or not available.
@@ -44,34 +44,30 @@ export class IpcServer implements AsyncDisposable {
       const sentence = `Serf's RPC cannot listen on ${options.host}: it is not encrypted, so it needs a loopback address`;
       throw new ProglogError("CONFIGURATION", sentence);
     }
-    const server = createServer();
-    server.listen({ host: options.host, port: options.port });
-    try {
-      await once(server, "listening");
-    } catch (cause) {
-      throw bindError(formatIp(ip), options.port, cause, "Serf's RPC");
-    }
-    return new IpcServer(server, options);
+    const server = new IpcServer(options);
+    const { host, port, log: observer } = options;
+    const accept = (socket: Socket): void => server.#accept(socket);
+    server.#port = await openPort({ host, port, purpose: "Serf's RPC", observer, accept });
+    return server;
   }
 
-  private constructor(server: Server, options: IpcServerOptions) {
-    this.#server = server;
+  private constructor(options: IpcServerOptions) {
     this.#options = options;
-    server.on("connection", (socket) => this.#accept(socket));
-    // Without a free file descriptor, a connection cannot be accepted; later ones may be.
-    server.on("error", () => undefined);
   }
 
   get port(): number {
-    return (this.#server.address() as AddressInfo).port;
+    assert(this.#port !== undefined, "a server is returned only after its port is open");
+    return this.#port.address.port;
   }
 
   /** Running requests get a short time to finish. */
   async close(): Promise<void> {
-    const closed = once(this.#server, "close");
-    this.#server.close();
-    for (const connection of this.#connections) connection.close();
-    await closed;
+    this.#port?.stop();
+    const closed = [...this.#connections.keys()].map(
+      (socket) => new Promise((resolve) => socket.on("close", resolve)),
+    );
+    for (const connection of this.#connections.values()) connection.close();
+    await Promise.all(closed);
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -88,8 +84,8 @@ export class IpcServer implements AsyncDisposable {
     const { membership, log, authKey = "", clock = systemClock } = this.#options;
     const { leave = () => membership.leave() } = this.#options;
     const connection = new IpcConnection(socket, { membership, log, leave, authKey, clock });
-    this.#connections.add(connection);
-    socket.on("close", () => this.#connections.delete(connection));
+    this.#connections.set(socket, connection);
+    socket.on("close", () => this.#connections.delete(socket));
     connection.start();
   }
 }
