@@ -38,6 +38,11 @@ export function brokerId(name: string): number {
   return crc32c(new TextEncoder().encode(name), 0) & ID_MASK;
 }
 
+/** An id that no server has. */
+export function absentBrokerId(index: number): number {
+  return ID_MASK + 1 + index;
+}
+
 export function brokersOf(
   { servers, term, clusterId }: ServersInfo,
   addressOf: (name: string) => HostPort | undefined,

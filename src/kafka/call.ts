@@ -65,6 +65,7 @@ export class KafkaCall {
   readonly api: KafkaApiName;
   #access: CallAccess | undefined;
   #topicIds: TopicIds | undefined;
+  #barrier: Promise<void> | undefined;
   /** The name that the client gives itself. */
   readonly clientId: string;
   /** Its address, as Kafka shows it. */
@@ -132,6 +133,11 @@ export class KafkaCall {
   /** The client, as the coordinator has to know it. */
   get client(): GroupClient {
     return { subject: this.login.caller?.subject ?? "", access: this.access() };
+  }
+
+  /** Resolves when this server has each change that was acknowledged before the request. */
+  readBarrier(): Promise<void> {
+    return (this.#barrier ??= this.topics.readBarrier(this.ending));
   }
 
   /** The error as this client may see it. */

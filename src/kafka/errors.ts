@@ -48,6 +48,7 @@ export const KAFKA_ERROR = {
   fencedLeaderEpoch: 74,
   unknownLeaderEpoch: 75,
   unsupportedCompression: 76,
+  noReassignment: 85,
   invalidRecord: 87,
   unstableOffset: 88,
   producerFenced: 90,

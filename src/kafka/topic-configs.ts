@@ -1,11 +1,13 @@
 import {
   COMPACTION_ENABLED,
   EFFECTIVE_SETTINGS,
+  KAFKA_NOTE,
   settingInteger,
   topicSettingNames,
   unknownTopicSetting,
 } from "../base/index.ts";
 import type { StoredSettingName, TopicSettings } from "../base/index.ts";
+import { statedFactors } from "./replicas.ts";
 
 /** Types of settings in DescribeConfigs. */
 const TYPE = { boolean: 1, string: 2, int: 3, long: 5, double: 6, list: 7 } as const;
@@ -102,10 +104,12 @@ const UNLISTED: ReadonlySet<string> = new Set([
 
 /**
  * The settings that a topic has, as Kafka's clients know them. Tools compare them with their own, and
- * replace them all, so they never see `compaction.enabled`.
+ * replace them all, so they never see those that the server adds.
  */
 export function visibleNames(settings: TopicSettings): string[] {
-  return Object.keys(settings).filter((name) => name !== COMPACTION_ENABLED);
+  return Object.keys(settings).filter(
+    (name) => name !== COMPACTION_ENABLED && !name.startsWith(KAFKA_NOTE),
+  );
 }
 
 function isStored(name: string): name is StoredSettingName {
@@ -145,7 +149,10 @@ export function configProblem(
   return `min.insync.replicas must be from 1 to ${votersCount}, the number of servers that vote`;
 }
 
-/** Always a majority, whatever a topic says. */
-export function inSyncMin(votersCount: number): string {
-  return String(Math.floor(votersCount / 2) + 1);
+/**
+ * A majority of the replicas that are shown. Tools report a partition with fewer as unavailable. An append
+ * always needs a majority of the voters, whatever a topic says.
+ */
+export function inSyncMin(settings: TopicSettings, votersCount: number): string {
+  return String(Math.floor(Math.min(votersCount, ...statedFactors(settings)) / 2) + 1);
 }

@@ -182,6 +182,7 @@ const ROWS: Record<
       listing("cluster", "describe"),
       asking(kafka.DESCRIBE_CONFIGS, 4, { resources: [{ ...resource, resourceType: 32 }] }),
       asking(kafka.METADATA, 1, { topics: [] }, "},{"),
+      asking(kafka.LIST_PARTITION_REASSIGNMENTS, 0, {}),
       asking(kafka.DESCRIBE_CLUSTER, 0, { includeClusterAuthorizedOperations: false }),
       asking(kafka.DESCRIBE_CONFIGS, 1, {
         resources: [{ ...resource, resourceType: 4, resourceName: "" }],
@@ -303,6 +304,9 @@ const ROWS: Record<
         topics: [{ name: "orders", count: 1 }],
         timeoutMs: 1,
         validateOnly: false,
+      }),
+      asking(kafka.ALTER_PARTITION_REASSIGNMENTS, 0, {
+        topics: partitions({ partitionIndex: 0, replicas: null }),
       }),
       asking(kafka.DELETE_RECORDS, 1, {
         topics: partitions({ partitionIndex: 0, offset: 0 }),

@@ -17,6 +17,9 @@ import type { TopicInfo, TopicSettings } from "../topic.ts";
 
 export const COMPACTION_ENABLED = "compaction.enabled";
 
+/** Settings with this prefix are notes of the port for Kafka's clients. No port shows them. */
+export const KAFKA_NOTE = "proglog.kafka.";
+
 /** A value of 2^53 or more is `Infinity`. */
 export interface CompactionRule {
   /** `segment.bytes`: a round is due if this many bytes wait, and they are `dirtyRatioMin` of the partition. */
@@ -95,11 +98,10 @@ export function withCompactionState(
 
 /**
  * The settings as clients get them. Programs compare them with those that they gave, and remove the
- * others, so they lack the setting that the leader has added.
+ * others, so they lack those that the server has added.
  */
-export function describedSettings(
-  stored: TopicSettings,
-): Pick<TopicInfo, "settings" | "compaction"> {
+export function describedSettings(all: TopicSettings): Pick<TopicInfo, "settings" | "compaction"> {
+  const stored = withoutNotes(all);
   if (!hasCompactPolicy(stored)) return { settings: stored };
   return isEnabled(stored)
     ? { settings: withoutState(stored), compaction: "enabled" }
@@ -125,7 +127,14 @@ export function tombstoneMsOf(topic: TopicInfo | undefined): number {
 /** For a new topic that gets the records of another: it is compacted only if the original is. */
 export function settingsOfCopy(original: TopicSettings): TopicSettings {
   const { state } = compactionOf(original);
-  return state === "none" ? original : withState(original, state === "enabled");
+  const settings = withoutNotes(original);
+  return state === "none" ? settings : withState(settings, state === "enabled");
+}
+
+function withoutNotes(settings: TopicSettings): TopicSettings {
+  return Object.fromEntries(
+    Object.entries(settings).filter(([name]) => !name.startsWith(KAFKA_NOTE)),
+  );
 }
 
 function withState(settings: TopicSettings, enabled: boolean): TopicSettings {

@@ -16,6 +16,7 @@ import {
 import { METADATA } from "./metadata.ts";
 import { LIST_OFFSETS, OFFSET_FOR_LEADER_EPOCH } from "./offsets.ts";
 import { INIT_PRODUCER_ID, PRODUCE } from "./produce.ts";
+import { ALTER_PARTITION_REASSIGNMENTS, LIST_PARTITION_REASSIGNMENTS } from "./reassignments.ts";
 import { SASL_AUTHENTICATE, SASL_HANDSHAKE } from "./sasl.ts";
 import {
   ALTER_CONFIGS,
@@ -78,6 +79,8 @@ export const APIS: readonly Api[] = [
   CREATE_PARTITIONS,
   DELETE_GROUPS,
   INCREMENTAL_ALTER_CONFIGS,
+  ALTER_PARTITION_REASSIGNMENTS,
+  LIST_PARTITION_REASSIGNMENTS,
   OFFSET_DELETE,
   DESCRIBE_CLUSTER,
   DESCRIBE_PRODUCERS,

@@ -6,6 +6,7 @@ export * from "./header.ts";
 export * from "./metadata.ts";
 export * from "./offsets.ts";
 export * from "./produce.ts";
+export * from "./reassignments.ts";
 export * from "./sasl.ts";
 export * from "./topics.ts";
 export * from "./transactions.ts";

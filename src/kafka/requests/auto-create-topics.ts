@@ -2,6 +2,7 @@
 import { isTopicName, ProglogError } from "../../base/index.ts";
 import { createByAppend } from "../../service/index.ts";
 import type { KafkaCall } from "../call.ts";
+import { inheritedSettings } from "../default-retention.ts";
 import { answerEach } from "./elements.ts";
 
 /** Creates the topics that do not exist, if the server does that, and if the client may produce to them. */
@@ -28,7 +29,8 @@ export async function createMissing(names: ReadonlySet<string>, call: KafkaCall)
 
 async function create(name: string, call: KafkaCall): Promise<void> {
   const { control, newTopics } = call.services;
-  const { partitions, settings } = newTopics;
+  const { partitions } = newTopics;
+  const settings = inheritedSettings(newTopics.settings);
   if (partitions === 1 && Object.keys(settings).length === 0)
     return createByAppend(call.topics, name, call.origin);
   try {

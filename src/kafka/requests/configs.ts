@@ -3,6 +3,8 @@ import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
+import { isInherited, retentionChange } from "../default-retention.ts";
+import type { GivenSettings } from "../default-retention.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type {
   ALTER_CONFIGS,
@@ -19,12 +21,11 @@ import {
   settingsForLog,
   settingsOf,
 } from "./topic-changes.ts";
-import type { GivenSettings } from "./topic-changes.ts";
 
 const RESOURCE = { topic: 2, broker: 4, brokerLogger: 8, clientMetrics: 16, group: 32 } as const;
 const KINDS: ReadonlySet<number> = new Set(Object.values(RESOURCE));
-/** Where a value comes from: the topic, or nowhere. */
-const SOURCE = { topic: 1, default: 5 } as const;
+/** Where a value comes from: the topic, the configuration of the server, or nowhere. */
+const SOURCE = { topic: 1, server: 4, default: 5 } as const;
 const OPERATION = { set: 0, delete: 1, append: 2, subtract: 3 } as const;
 
 type Result = ResponseOf<typeof DESCRIBE_CONFIGS>["results"][number];
@@ -124,19 +125,19 @@ export function topicConfigs(
   return [...names].map((name) => {
     const known = TOPIC_CONFIGS.get(name);
     const isMajority = name === "min.insync.replicas";
-    const fallback = isMajority ? inSyncMin(votersCount) : (known?.value ?? "");
+    const fallback = isMajority ? inSyncMin(settings, votersCount) : (known?.value ?? "");
     const own = settings[name];
+    const source = isInherited(settings, name) ? SOURCE.server : SOURCE.topic;
     const defaults = { name, value: fallback, source: SOURCE.default };
     return {
       name,
       value: own ?? fallback,
       readOnly: false,
-      configSource: own === undefined ? SOURCE.default : SOURCE.topic,
+      configSource: own === undefined ? SOURCE.default : source,
       isSensitive: false,
       configType: known?.type ?? 0,
       // All values that the topic has or would have, the one in force first.
-      synonyms:
-        own === undefined ? [defaults] : [{ name, value: own, source: SOURCE.topic }, defaults],
+      synonyms: own === undefined ? [defaults] : [{ name, value: own, source }, defaults],
     };
   });
 }
@@ -230,6 +231,8 @@ async function alterEach<Asked extends Resource>(
       throw refusal(KAFKA_ERROR.invalidRequest, text);
     }
     checkMayChange(call, name);
+    // What a reset does depends on the present settings, and a follower can be behind.
+    await call.readBarrier();
     const present = call.topics.named(name)?.settings;
     if (present === undefined) throw unknownTopic(name);
     const changed = change(resource, present);
@@ -239,11 +242,16 @@ async function alterEach<Asked extends Resource>(
       ? { ...changed, "cleanup.policy": settingOf({}, "cleanup.policy") }
       : changed;
     checkSettings(settings, votersCount, present);
-    if (!validateOnly) {
-      const request = { name, partitions: 0, settings: settingsForLog(settings) };
-      await call.services.control.ask("SetTopic", request);
-      await call.topics.readBarrier(call.ending);
+    if (validateOnly) return {};
+    const { control, newTopics, observer } = call.services;
+    const retention = retentionChange(changed, present, newTopics.settings);
+    const all = settingsForLog({ ...settings, ...retention.settings });
+    await control.ask("SetTopic", { name, partitions: 0, settings: all });
+    for (const setting of retention.kept) {
+      const reason = `${setting} of "${name}" was reset, but the server's default would delete more records: to apply it, set that value`;
+      observer.log("warn", "kafka.retention-kept", { topic: name, reason });
     }
+    await call.topics.readBarrier(call.ending);
     return {};
   });
   const asked = withoutRepeats(resources, nameOf);

@@ -12,6 +12,7 @@ import * as limits from "../limits.ts";
 import {
   ADD_PARTITIONS_TO_TXN,
   ALTER_CONFIGS,
+  ALTER_PARTITION_REASSIGNMENTS,
   CREATE_PARTITIONS,
   CREATE_TOPICS,
   DELETE_GROUPS,
@@ -163,6 +164,7 @@ const LONG: readonly (readonly [api: Api, request: object])[] = [
   [INCREMENTAL_ALTER_CONFIGS, { resources, validateOnly: true }],
   [CREATE_TOPICS, { topics: names.map((name) => ({ name, numPartitions: 1 })) }],
   [CREATE_PARTITIONS, { topics: names.map((name) => ({ name, count: 1, assignments: null })) }],
+  [ALTER_PARTITION_REASSIGNMENTS, named({ partitionIndex: 0, replicas: [1] })],
   [DELETE_RECORDS, named({ partitionIndex: 0, offset: 0 })],
   [DESCRIBE_LOG_DIRS, { topics: names.map((topic) => ({ topic, partitions: [0] })) }],
   [ADD_PARTITIONS_TO_TXN, { topics: [{ name: "t", partitions: [...names.keys()] }] }],

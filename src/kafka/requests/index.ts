@@ -7,6 +7,7 @@ import {
   ADD_OFFSETS_TO_TXN,
   ADD_PARTITIONS_TO_TXN,
   ALTER_CONFIGS,
+  ALTER_PARTITION_REASSIGNMENTS,
   API_VERSIONS,
   CREATE_ACLS,
   CREATE_PARTITIONS,
@@ -32,6 +33,7 @@ import {
   LEAVE_GROUP,
   LIST_GROUPS,
   LIST_OFFSETS,
+  LIST_PARTITION_REASSIGNMENTS,
   LIST_TRANSACTIONS,
   METADATA,
   OFFSET_COMMIT,
@@ -59,6 +61,7 @@ import * as groups from "./groups.ts";
 import { metadata } from "./metadata.ts";
 import { listOffsets, offsetForLeaderEpoch } from "./offsets.ts";
 import { initProducerId, produce } from "./produce.ts";
+import { alterPartitionReassignments, listPartitionReassignments } from "./reassignments.ts";
 import { saslAuthenticate, saslHandshake } from "./sasl.ts";
 import * as topics from "./topics.ts";
 import * as transactions from "./transactions.ts";
@@ -194,6 +197,8 @@ export const HANDLERS: ReadonlyMap<number, Handler> = new Map(
     handler(CREATE_TOPICS, topics.createTopics, { answerBytes: sizes.createTopics }),
     handler(DELETE_TOPICS, deleteTopics, { answerBytes: sizes.deleteTopics }),
     handler(CREATE_PARTITIONS, topics.createPartitions),
+    handler(ALTER_PARTITION_REASSIGNMENTS, alterPartitionReassignments),
+    handler(LIST_PARTITION_REASSIGNMENTS, listPartitionReassignments),
     handler(DELETE_RECORDS, topics.deleteRecords),
     handler(DESCRIBE_CONFIGS, configs.describeConfigs, { answerBytes: sizes.describeConfigs }),
     handler(ALTER_CONFIGS, configs.alterConfigs),

@@ -9,6 +9,8 @@ import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
 import { KAFKA_ERROR } from "../errors.ts";
 import type { METADATA } from "../messages/index.ts";
+import { factorsOf, replicasOf } from "../replicas.ts";
+import type { Replicas } from "../replicas.ts";
 import { clusterOperations, topicOperations } from "./authorized-operations.ts";
 import { createMissing } from "./auto-create-topics.ts";
 import { answerEach } from "./elements.ts";
@@ -126,14 +128,24 @@ function topicOf(
 ): Topic {
   const { leaderId, term, voters } = brokers;
   const errorCode = leaderId === -1 ? KAFKA_ERROR.leaderNotAvailable : KAFKA_ERROR.none;
-  const partitions = Array.from({ length: partitionCount }, (_, partitionIndex) => ({
-    errorCode,
-    partitionIndex,
-    leaderId,
-    leaderEpoch: term,
-    replicaNodes: voters,
-    isrNodes: voters,
-  }));
+  // Partitions with the same factor share their lists.
+  const byFactor: Replicas[] = [];
+  const factors = factorsOf({ settings, partitionCount }, voters.length);
+  const partitions = factors.map((factor, partitionIndex) => {
+    const { replicaNodes, isrNodes, offlineReplicas } = (byFactor[factor] ??= replicasOf(
+      factor,
+      brokers,
+    ));
+    return {
+      errorCode,
+      partitionIndex,
+      leaderId,
+      leaderEpoch: term,
+      replicaNodes,
+      isrNodes,
+      offlineReplicas,
+    };
+  });
   const isInternal = isInternalTopic({ name, settings });
   return { errorCode: KAFKA_ERROR.none, name, topicId: call.topicIdOf(id), isInternal, partitions };
 }

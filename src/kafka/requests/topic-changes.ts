@@ -8,12 +8,10 @@ import {
 import type { TopicSettings } from "../../base/index.ts";
 import { isAllowed } from "../call.ts";
 import type { KafkaCall } from "../call.ts";
+import type { GivenSettings } from "../default-retention.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
 import { configProblem } from "../topic-configs.ts";
 import { answerEach } from "./elements.ts";
-
-/** The settings that a request gives a topic. Null removes one. */
-export type GivenSettings = Readonly<Record<string, string | null>>;
 
 export function settingsOf(
   configs: readonly { readonly name: string; readonly value: string | null }[],
@@ -91,21 +89,21 @@ export function checkMayChange(call: KafkaCall, name: string): void {
   );
 }
 
-/**
- * Throws unless replicas that the client chose are on servers of the cluster. They have no effect,
- * because every server has all partitions.
- */
-export function checkReplicas(
-  replicas: readonly { readonly brokerIds: readonly number[] }[],
+/** Why a partition cannot have these replicas; undefined if it can. */
+export function replicasProblem(
+  brokerIds: readonly number[],
   voters: readonly number[],
-): void {
-  for (const { brokerIds } of replicas) {
-    const unknown = brokerIds.find((id) => !voters.includes(id));
-    if (unknown === undefined && brokerIds.length > 0) continue;
-    const problem =
-      unknown === undefined ? "a partition needs a replica" : `there is no server ${unknown}`;
-    throw refusal(KAFKA_ERROR.invalidReplicaAssignment, problem);
-  }
+): string | undefined {
+  if (brokerIds.length === 0) return "a partition needs a replica";
+  const unknown = brokerIds.find((id) => !voters.includes(id));
+  return unknown === undefined ? undefined : `there is no server ${unknown} that votes`;
+}
+
+/** The factor of a partition for which the client chose replicas. Throws unless they are voters. */
+export function assignedFactor(brokerIds: readonly number[], voters: readonly number[]): number {
+  const problem = replicasProblem(brokerIds, voters);
+  if (problem !== undefined) throw refusal(KAFKA_ERROR.invalidReplicaAssignment, problem);
+  return new Set(brokerIds).size;
 }
 
 /** Throws unless a topic with the settings `present` can get these. */

@@ -7,15 +7,17 @@ import {
 } from "../../base/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
+import { inheritedSettings } from "../default-retention.ts";
 import { adminErrorOf, KAFKA_ERROR } from "../errors.ts";
 import type { CREATE_PARTITIONS, CREATE_TOPICS, DELETE_RECORDS } from "../messages/index.ts";
+import { factorSettings, factorsOf } from "../replicas.ts";
 import { ShownSettings, topicConfigs } from "./configs.ts";
 import { answerEach, answerPartitions } from "./elements.ts";
 import {
+  assignedFactor,
   attemptEach,
   checkAs,
   checkMayChange,
-  checkReplicas,
   checkSettings,
   refusal,
   settingsForLog,
@@ -44,15 +46,19 @@ export async function createTopics(
     if (call.topics.named(name) !== undefined) {
       throw new ProglogError("TOPIC_EXISTS", `the topic "${name}" exists`);
     }
-    const partitions = partitionsOf(topic, voters, newTopics.partitions);
+    const { partitions, factors } = shapeOf(topic, voters, newTopics.partitions);
     const empty = configs.find(({ value }) => value === null);
     if (empty !== undefined) throw refusal(KAFKA_ERROR.invalidConfig, `${empty.name} has no value`);
-    const given = { ...newTopics.settings, ...settingsOf(configs) };
+    const given = settingsOf(configs);
     checkSettings(given, voters.length);
-    const settings = settingsForLog(given);
+    const settings = {
+      ...settingsForLog(given),
+      ...inheritedSettings(newTopics.settings, given),
+      ...factorSettings(factors),
+    };
     if (!validateOnly)
       await call.services.control.ask("CreateTopic", { name, partitions, settings });
-    const counts = { numPartitions: partitions, replicationFactor: voters.length };
+    const counts = { numPartitions: partitions, replicationFactor: factors[0] ?? voters.length };
     return shown.isFull
       ? { ...counts, configs: null, topicConfigErrorCode: KAFKA_ERROR.policyViolation }
       : {
@@ -77,14 +83,21 @@ function asSent(configs: NewTopic["configs"]): Record<string, string> {
   return Object.fromEntries(configs.map(({ name, value }) => [name, value ?? ""]));
 }
 
-/** The number of partitions. Throws unless the request states it and the replicas in one valid way. */
-function partitionsOf(topic: NewTopic, voters: readonly number[], defaultCount: number): number {
+/**
+ * The number of partitions, and their factors if the request states any. Throws unless it states both in
+ * one valid way.
+ */
+function shapeOf(
+  topic: NewTopic,
+  voters: readonly number[],
+  defaultCount: number,
+): { readonly partitions: number; readonly factors: readonly number[] } {
   const { numPartitions, replicationFactor, assignments } = topic;
   if (assignments.length === 0) {
     const count = numPartitions === DEFAULT ? defaultCount : numPartitions;
     checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(count));
     checkReplicationFactor(replicationFactor, voters.length);
-    return count;
+    return { partitions: count, factors: replicationFactor === DEFAULT ? [] : [replicationFactor] };
   }
   if (numPartitions !== DEFAULT || replicationFactor !== DEFAULT) {
     const text = "a request with replicas cannot have a number of partitions or replicas";
@@ -94,9 +107,11 @@ function partitionsOf(topic: NewTopic, voters: readonly number[], defaultCount: 
   if (assignments.some((_, index) => !indexes.has(index))) {
     throw refusal(KAFKA_ERROR.invalidReplicaAssignment, "the partitions must be 0, 1, 2 and so on");
   }
-  checkReplicas(assignments, voters);
+  const factors = assignments
+    .toSorted((a, b) => a.partitionIndex - b.partitionIndex)
+    .map(({ brokerIds }) => assignedFactor(brokerIds, voters));
   checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(assignments.length));
-  return assignments.length;
+  return { partitions: assignments.length, factors };
 }
 
 function checkReplicationFactor(factor: number, votersCount: number): void {
@@ -113,15 +128,19 @@ export async function createPartitions(
 ): Promise<ResponseOf<typeof CREATE_PARTITIONS>> {
   const results = await attemptEach(call, topics, async ({ name, count, assignments }) => {
     checkMayChange(call, name);
-    if (call.topics.named(name) === undefined) throw unknownTopic(name);
+    const topic = call.topics.named(name);
+    if (topic === undefined) throw unknownTopic(name);
     checkAs(KAFKA_ERROR.invalidPartitions, () => checkPartitionCount(count));
     if (call.topics.partition({ topic: name, partition: count - 1 }) !== undefined) {
       const text = `the topic "${name}" already has ${count} or more partitions`;
       throw refusal(KAFKA_ERROR.invalidPartitions, text);
     }
-    checkReplicas(assignments ?? [], call.brokers.voters);
+    const { voters } = call.brokers;
+    const added = (assignments ?? []).map(({ brokerIds }) => assignedFactor(brokerIds, voters));
+    const factors = added.length === 0 ? [] : [...factorsOf(topic, voters.length), ...added];
+    const settings = factorSettings(factors.slice(0, count));
     if (validateOnly) return {};
-    await call.services.control.ask("SetTopic", { name, partitions: count, settings: {} });
+    await call.services.control.ask("SetTopic", { name, partitions: count, settings });
     return {};
   });
   await call.topics.readBarrier(call.ending).catch(() => undefined);

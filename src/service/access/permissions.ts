@@ -178,6 +178,8 @@ export type KafkaApiName =
   | "CreateTopics"
   | "DeleteTopics"
   | "CreatePartitions"
+  | "AlterPartitionReassignments"
+  | "ListPartitionReassignments"
   | "DeleteRecords"
   | "DescribeConfigs"
   | "AlterConfigs"
@@ -199,6 +201,7 @@ const KAFKA: Readonly<Record<KafkaApiName, Operation>> = {
   Metadata: "list",
   DescribeCluster: "list",
   DescribeLogDirs: "list",
+  ListPartitionReassignments: "list",
   InitProducerId: "createProducer",
   Produce: "produce",
   // A transactional id also belongs to its first subject, and offsets need both of their permissions.
@@ -217,6 +220,7 @@ const KAFKA: Readonly<Record<KafkaApiName, Operation>> = {
   CreateTopics: "administerTopic",
   DeleteTopics: "administerTopic",
   CreatePartitions: "administerTopic",
+  AlterPartitionReassignments: "administerTopic",
   DeleteRecords: "administerTopic",
   AlterConfigs: "administerTopic",
   IncrementalAlterConfigs: "administerTopic",
