@@ -1,5 +1,5 @@
 /**
- * The messages of `grpc.health.v1`, for a server. They are written by hand because gRPC's library
+ * The messages of `grpc.health.v1`, for servers and clients. They are written by hand because gRPC's library
  * parses a `.proto` file when it loads, which would be a sixth of the start of a server.
  */
 import type { MethodDefinition } from "@grpc/grpc-js";
@@ -31,6 +31,11 @@ function encodeStatus(status: HealthStatus): Buffer {
   const writer = new ProtoWriter(varintFieldSize(FIELD, STATUS_NUMBERS[status]));
   writer.varintField(FIELD, STATUS_NUMBERS[status]);
   return writer.finish();
+}
+
+/** Whether an answer of `Check` has the status `SERVING`. */
+export function decodeIsServing(bytes: Uint8Array): boolean {
+  return Buffer.compare(bytes, encodeStatus("SERVING")) === 0;
 }
 
 function encodeBytes(field: number, bytes: Uint8Array): Buffer {

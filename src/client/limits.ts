@@ -17,7 +17,7 @@ export const workStreamIdleMs = 100;
 export const grpcAnswerBytesMax: number = readableBatchBytesMax + 8 * readableHeadersMax;
 /** A unary call of a client, including all attempts. */
 export const callTimeoutMs = 30_000;
-/** However short that limit is, a reader at the end of a partition asks other servers no more often. */
+/** A stream is left only after this time without a record, and asks the leader no more often. */
 export const followSilenceMsMin = 250;
 /** Concurrent calls of a client. All of them fail if the connection is lost. */
 export const clientCallsMax = 1_000;
@@ -43,10 +43,15 @@ export const clientConnectTimeoutMsMax = 20_000;
 export const serversIntervalMs = 10_000;
 export const serversRetryMsMin = 100;
 export const serversRetryMsMax = 2_000;
-/** How long a client avoids a server that announced its shutdown but stays connected. */
+/** How long a client avoids a server that has refused a call, or whose stream was silent. */
 export const leavingPassedOverMs = 2_000;
 /** The timeout of a server list request. */
 export const serversTimeoutMs = 2_000;
+/** The interval of health checks of the servers that reads use, and the time limit of one. */
+export const healthIntervalMs = 1_000;
+export const healthTimeoutMs = 1_000;
+/** If the last health check of a server is older, a read waits for a new one. */
+export const healthResultMsMax = 10_000;
 /** The interval of a client's certificate checks. A change takes effect after two checks. */
 export const clientFileCheckIntervalMs = 1_000;
 /** Interval and timeout of pings on a client's gRPC connection with calls but no traffic. */

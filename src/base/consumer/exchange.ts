@@ -225,7 +225,8 @@ export class Exchange {
         results,
         maxLeases: this.#state === "leasing" ? maxLeases : 0,
         runRecords,
-        waitMs: this.#state === "leasing" ? waitMs : 0,
+        // A proxy may have ended the poll because it was quiet. An answer shows that this is no outage.
+        waitMs: this.#state === "leasing" && call.failures === 0 ? waitMs : 0,
         settings: this.#settings,
       }),
       answered: (response) => {

@@ -6,6 +6,7 @@ import { Directory } from "./directory.ts";
 import { Discovery } from "./discovery.ts";
 import { ClusterPicker, type OnDoubt, type Rotation } from "./picker.ts";
 import { ServerConnection } from "./server-connection.ts";
+import { ServerHealth } from "./server-health.ts";
 import { tlsNameOf } from "./tls-name.ts";
 
 type LoadBalancer = experimental.LoadBalancer;
@@ -32,6 +33,7 @@ export class ClusterBalancer implements LoadBalancer {
   readonly #connections = new Map<string, ServerConnection>();
   readonly #directory = new Directory();
   readonly #discovery: Discovery;
+  readonly #health: ServerHealth;
   readonly #rotation: Rotation = { next: Math.floor(Math.random() * 1_000) };
   #seeds: ReadonlyMap<string, HostPort> = new Map();
   #options: ChannelOptions = {};
@@ -40,8 +42,11 @@ export class ClusterBalancer implements LoadBalancer {
 
   constructor(helper: experimental.ChannelControlHelper) {
     this.#helper = helper;
+    const ready = (): ServerConnection[] =>
+      [...this.#connections.values()].filter(({ isReady }) => isReady);
+    this.#health = new ServerHealth({ ready, changed: () => this.#update() });
     this.#discovery = new Discovery({
-      ready: () => [...this.#connections.values()].filter(({ isReady }) => isReady),
+      ready,
       hasLeader: () => this.#leader()?.isReady === true,
       intervalMs: () => Number(this.#options[SERVERS_INTERVAL_OPTION] ?? limits.serversIntervalMs),
       answered: (listings) => this.#directory.learn(listings, this.#leader()?.isReady === true),
@@ -78,6 +83,7 @@ export class ClusterBalancer implements LoadBalancer {
   destroy(): void {
     this.#isClosed = true;
     this.#discovery.close();
+    this.#health.close();
     for (const connection of this.#connections.values()) connection.close();
     this.#connections.clear();
   }
@@ -123,13 +129,17 @@ export class ClusterBalancer implements LoadBalancer {
 
   #changed(server: ServerConnection): void {
     if (this.#isClosed) return;
+    this.#health.forget(server);
     this.#update();
     if (server.isReady) this.#discovery.connected();
   }
 
   readonly #doubt: OnDoubt = (server, doubt) => {
     if (this.#isClosed) return;
-    if (doubt === "leaving") server.markLeaving();
+    if (doubt === "leaving") {
+      server.markLeaving();
+      this.#health.forget(server);
+    }
     const wasLeader =
       doubt === "silent"
         ? server.address === this.#directory.leader
@@ -152,7 +162,7 @@ export class ClusterBalancer implements LoadBalancer {
     );
     const isAsking = !this.#discovery.isInformed;
     const picker = new ClusterPicker(
-      { isAsking, leader, followers, all },
+      { isAsking, leader, followers, all, health: this.#health },
       this.#rotation,
       this.#doubt,
     );

@@ -29,6 +29,7 @@ import {
   type TlsMaterial,
 } from "./credentials.ts";
 import { registerSchemeWithLoaded } from "./proglog-scheme.ts";
+import { type Route, type Routing, setRouting } from "./route.ts";
 import { CERTIFICATE_OPTION, PLAINTEXT_OPTION, RENEWED_OPTION } from "./server-connection.ts";
 import { TlsFiles } from "./tls-files.ts";
 import { tlsNameOf } from "./tls-name.ts";
@@ -56,7 +57,12 @@ interface UnaryOptions extends CallOptions {
   readonly timeoutMs: number;
   /** The client's own call, which `endCalls` does not affect. */
   readonly isBackground?: boolean;
+  /** Replaces the route of the method. */
+  readonly route?: Route;
 }
+
+/** These calls change nothing and have short answers, so they need not wait for a server that hangs. */
+const LEAVE_UNREADY_SERVERS: ReadonlySet<string> = new Set(["GetOffsets", "ListTopics"]);
 
 /** Set at most one of them. Without either, the connection is plaintext. */
 export interface SecurityOptions {
@@ -114,12 +120,17 @@ export class Connection {
       const cancels = options.isBackground === true ? this.#backgroundCancels : this.#cancels;
       if (options.isBackground !== true || this.#isChannelClosed) this.#assertOpen(options.signal);
       const { path, requestSerialize, responseDeserialize } = METHODS[name];
+      const leave = (): void => {
+        reject(new ProglogError("UNAVAILABLE", `${serverOf(call)} is not ready`));
+        call.cancel();
+      };
+      const onUnready = LEAVE_UNREADY_SERVERS.has(name) ? leave : undefined;
       const call = this.#grpc.makeUnaryRequest(
         path,
         requestSerialize,
         responseDeserialize,
         request,
-        callMetadata(),
+        setRouting(callMetadata(), { route: options.route, onUnready }),
         { deadline: Date.now() + options.timeoutMs },
         (error, response) => {
           release();
@@ -144,6 +155,7 @@ export class Connection {
     name: LogMethodName,
     request: Buffer,
     options: CallOptions = {},
+    routing?: Routing,
   ): { call: ClientReadableStream<Buffer>; release: () => void } {
     this.#assertOpen(options.signal);
     const { path, requestSerialize, responseDeserialize } = LOG_METHODS[name];
@@ -152,7 +164,7 @@ export class Connection {
       requestSerialize,
       responseDeserialize,
       request,
-      streamMetadata(),
+      setRouting(streamMetadata(), routing),
     );
     return { call, release: this.#trackStream(call, options.signal) };
   }

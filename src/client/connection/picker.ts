@@ -1,7 +1,8 @@
 import { experimental, type Metadata } from "@grpc/grpc-js";
 import { fromServiceError, GRPC_STATUS } from "../../api/index.ts";
-import { isRoute, type Route, ROUTE_KEY } from "./route.ts";
+import { isRoute, type Route, ROUTE_KEY, routingOf } from "./route.ts";
 import type { ServerConnection } from "./server-connection.ts";
+import type { ServerHealth } from "./server-health.ts";
 import { unavailableStatus } from "./unavailable.ts";
 
 type PickResult = ReturnType<experimental.Picker["pick"]>;
@@ -15,6 +16,7 @@ export interface Servers {
   /** Voters that do not lead. */
   readonly followers: readonly ServerConnection[];
   readonly all: readonly ServerConnection[];
+  readonly health: Pick<ServerHealth, "stateOf" | "track">;
 }
 
 /**
@@ -34,12 +36,12 @@ export type OnDoubt = (server: ServerConnection, doubt: Doubt) => void;
  *
  * - An append goes to the leader. If the leader is unknown or not connected, it goes to any server,
  *   which forwards the append or rejects it.
- * - A read goes to the followers in turn. Without followers it goes to the leader, and otherwise to
- *   any server.
+ * - A read goes to the followers that pass their health check, in turn. Without such followers it goes
+ *   to the leader, and otherwise to any server.
  * - Other calls go to all servers in turn.
  *
- * A server that is shutting down is skipped for a while if there is another one. A call waits for
- * connections that are being opened. If no server is left, it fails at once.
+ * A server that has refused a call or failed its health check is skipped if there is another one. A
+ * call waits for connections that are being opened. If no server is left, it fails at once.
  */
 export class ClusterPicker implements experimental.Picker {
   readonly #servers: Servers;
@@ -52,14 +54,21 @@ export class ClusterPicker implements experimental.Picker {
     this.#onDoubt = onDoubt;
   }
 
-  pick({ extraPickInfo }: experimental.PickArgs): PickResult {
-    const word = extraPickInfo[ROUTE_KEY];
+  pick({ metadata, extraPickInfo }: experimental.PickArgs): PickResult {
+    const routing = routingOf(metadata);
+    const word = routing?.route ?? extraPickInfo[ROUTE_KEY];
     const route = isRoute(word) ? word : "any";
     const choice = this.#choose(route);
     if (choice === "wait") return queued();
     if (choice === "none") return unavailable(this.#servers.all);
-    return complete(choice.subchannel, (code, _details, metadata) => {
-      const doubt = doubtOf(code, metadata, route, choice === this.#servers.leader);
+    if (routing !== undefined) routing.avoidServer = () => this.#onDoubt(choice, "leaving");
+    let untrack: (() => void) | undefined;
+    const onStarted = (): void => {
+      if (route !== "leader") untrack = this.#servers.health.track(choice, routing?.onUnready);
+    };
+    return complete(choice.subchannel, onStarted, (code, _details, trailers) => {
+      untrack?.();
+      const doubt = doubtOf(code, trailers, route, choice === this.#servers.leader);
       if (doubt !== undefined) this.#onDoubt(choice, doubt);
     });
   }
@@ -74,10 +83,12 @@ export class ClusterPicker implements experimental.Picker {
       if (leader.isPending) return "wait";
     }
     if (route === "follower") {
-      const ready = followers.filter(({ isReady, isLeaving }) => isReady && !isLeaving);
-      if (ready.length > 0) return this.#next(ready);
-      if (followers.some(({ isPending }) => isPending)) return "wait";
-      if (leader?.isReady === true && !leader.isLeaving) return leader;
+      const staying = followers.filter(({ isReady, isLeaving }) => isReady && !isLeaving);
+      const states = staying.map((server) => this.#servers.health.stateOf(server));
+      const serving = staying.filter((_, at) => states[at] === "serving");
+      if (serving.length > 0) return this.#next(serving);
+      if (states.includes("unknown") || followers.some(({ isPending }) => isPending)) return "wait";
+      if (leader?.isReady === true && this.#isPreferred(leader)) return leader;
     }
     return this.#any();
   }
@@ -85,9 +96,17 @@ export class ClusterPicker implements experimental.Picker {
   #any(): ServerConnection | "wait" | "none" {
     const { all } = this.#servers;
     const ready = all.filter(({ isReady }) => isReady);
+    if (ready.length === 0) return all.some(({ isPending }) => isPending) ? "wait" : "none";
+    const preferred = ready.filter((server) => this.#isPreferred(server));
+    if (preferred.length > 0) return this.#next(preferred);
+    // Without a leader no server is ready, but those that have records still answer reads.
     const staying = ready.filter(({ isLeaving }) => !isLeaving);
-    if (ready.length > 0) return this.#next(staying.length > 0 ? staying : ready);
-    return all.some(({ isPending }) => isPending) ? "wait" : "none";
+    return this.#next(staying.length > 0 ? staying : ready);
+  }
+
+  #isPreferred(server: ServerConnection): boolean {
+    const { all, health } = this.#servers;
+    return !server.isLeaving && (all.length === 1 || health.stateOf(server) !== "not-serving");
   }
 
   #next(ready: readonly ServerConnection[]): ServerConnection {
@@ -129,12 +148,16 @@ function queued(): PickResult {
   };
 }
 
-function complete(subchannel: Subchannel, onCallEnded: PickResult["onCallEnded"]): PickResult {
+function complete(
+  subchannel: Subchannel,
+  onCallStarted: () => void,
+  onCallEnded: PickResult["onCallEnded"],
+): PickResult {
   return {
     pickResultType: experimental.PickResultType.COMPLETE,
     subchannel,
     status: null,
-    onCallStarted: null,
+    onCallStarted,
     onCallEnded,
   };
 }

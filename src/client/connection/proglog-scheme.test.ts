@@ -124,10 +124,15 @@ describe("a plain grpc-js channel to proglog://", () => {
     await using cluster = await FakeCluster.start(3);
     add(...cluster.servers);
     using channel = new PlainChannel(`proglog:///${cluster.address}`);
+    // The first reads go to the follower that answers its health check first.
+    await until(async () => {
+      await channel.call("Consume");
+      return !cluster.calls("Consume").slice(1).includes(0);
+    });
+    const before = cluster.calls("Consume");
     for (let i = 0; i < 10; i++) await channel.call("Consume");
-    const [leader, ...followers] = cluster.calls("Consume");
-    assert.equal(leader, 0);
-    assert.deepEqual(followers.toSorted(), [5, 5]);
+    const added = cluster.calls("Consume").map((count, at) => count - (before[at] ?? 0));
+    assert.deepEqual([before[0], added], [0, [0, 5, 5]]);
   });
 
   test("sends reads to the leader if it is alone", async () => {
@@ -266,17 +271,14 @@ describe("the client in a cluster", () => {
     }
   });
 
-  for (const { count, idleCalls } of [
-    { count: 3, idleCalls: 4 },
-    { count: 4, idleCalls: 0 },
-  ]) {
-    test(`a following reader leaves one of ${count} servers only if it lacks new records`, async () => {
+  for (const count of [2, 3, 4]) {
+    test(`a following reader leaves a healthy one of ${count} servers only if it lacks new records`, async () => {
       await using cluster = await FakeCluster.start(count);
       await using client = connect(cluster.address, { timeoutMs: 50 });
       await using records = client.records({ from: 0, follow: true });
       const first = records.next();
       const sum = (method: string): number => cluster.calls(method).reduce((a, b) => a + b);
-      await until(() => sum("GetOffsets") >= idleCalls && sum("ConsumeBatches") > 0);
+      await until(() => sum("GetOffsets") >= 2 && sum("ConsumeBatches") > 0);
       assert.equal(sum("ConsumeBatches"), 1);
       for (const server of cluster.servers) if (server.open === 0) server.add("new");
       assert.equal((await first).value?.text(), "new");

@@ -1,3 +1,4 @@
+import type { Metadata } from "@grpc/grpc-js";
 import { LOG_SERVICE } from "../../api/index.ts";
 
 /** The servers that a call may go to. */
@@ -20,6 +21,26 @@ export function routeOf(path: string): Route {
     return "leader";
   const reads = method.startsWith("Consume") || method === "GetOffsets" || method === "Search";
   return reads ? "follower" : "any";
+}
+
+/** What one call and the picker tell each other. Without a cluster address, there is no picker. */
+export interface Routing {
+  /** Replaces the route of the method. */
+  readonly route?: Route | undefined;
+  /** Called repeatedly while the server of the call is not ready, and another one is. */
+  readonly onUnready?: (() => void) | undefined;
+  /** Set by the picker: the next calls avoid the server of this one. */
+  avoidServer?: () => void;
+}
+
+/** Pickers get copies of a call's metadata, which share only their options. These are not sent. */
+export function setRouting(metadata: Metadata, routing: Routing | undefined): Metadata {
+  if (routing !== undefined) metadata.setOptions({ routing } as object);
+  return metadata;
+}
+
+export function routingOf(metadata: Metadata): Routing | undefined {
+  return (metadata.getOptions() as { routing?: Routing }).routing;
 }
 
 export function isRoute(word: string | undefined): word is Route {

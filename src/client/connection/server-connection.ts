@@ -124,13 +124,13 @@ export class ServerConnection {
     return !this.#isClosed && !this.isReady && this.#problem === undefined;
   }
 
-  /** The server said recently that it is shutting down. */
+  /** The server has recently refused a call, for example because it is shutting down. */
   get isLeaving(): boolean {
     return this.#leavesUntilMs > 0 && performance.now() < this.#leavesUntilMs;
   }
 
   /**
-   * Marks the server as shutting down, for a limited time. A restarted server has a new connection.
+   * Marks the server as one to avoid, for a limited time. A restarted server has a new connection.
    */
   markLeaving(): void {
     this.#leavesUntilMs = performance.now() + limits.leavingPassedOverMs;

@@ -1,8 +1,10 @@
 import { Metadata, status as STATUS } from "@grpc/grpc-js";
 import {
   decodeGetServersResponse,
+  decodeIsServing,
   encodeGetServersRequest,
   fromServiceError,
+  HEALTH_METHODS,
   LOG_METHODS,
   type ServerListings,
 } from "../../api/index.ts";
@@ -10,24 +12,42 @@ import { ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import type { ServerConnection } from "./server-connection.ts";
 
-const { path } = LOG_METHODS.GetServers;
 /**
  * A gRPC frame begins with a byte for compression, which this client never requests, and a length
  * of four bytes.
  */
 const FRAME_HEAD_BYTES = 5;
 
+export async function queryServers(server: ServerConnection): Promise<ServerListings> {
+  const { path } = LOG_METHODS.GetServers;
+  const answer = await query(server, path, encodeGetServersRequest(), limits.serversTimeoutMs);
+  return decodeGetServersResponse(answer);
+}
+
+/** The result of gRPC's health check. A server or proxy that does not offer it counts as serving. */
+export async function isServing(server: ServerConnection): Promise<boolean> {
+  try {
+    const { path } = HEALTH_METHODS.Check;
+    return decodeIsServing(await query(server, path, Buffer.alloc(0), limits.healthTimeoutMs));
+  } catch (caught) {
+    return !ProglogError.from(caught).retryable && server.isReady;
+  }
+}
+
 /**
- * Calls `GetServers` on an existing connection with that connection's credentials. It uses the
+ * Makes a call on an existing connection with that connection's credentials. It uses the
  * subchannel directly, because the channel needs the result of this call to choose a server.
  */
-export async function queryServers({
-  address,
-  subchannel,
-}: ServerConnection): Promise<ServerListings> {
+async function query(
+  { address, subchannel }: ServerConnection,
+  path: string,
+  request: Buffer,
+  timeoutMs: number,
+): Promise<Buffer> {
+  const [, service, method] = path.split("/");
   const callCredentials = await subchannel
     .getCallCredentials()
-    .generateMetadata({ method_name: path, service_url: `https://${address}/log.v1.Log` });
+    .generateMetadata({ method_name: path, service_url: `https://${address}/${service}` });
   const metadata = new Metadata();
   metadata.merge(callCredentials);
   return new Promise((resolve, reject) => {
@@ -46,18 +66,17 @@ export async function queryServers({
         onReceiveStatus: (status) => {
           clearTimeout(timer);
           if (status.code !== STATUS.OK || body === undefined) reject(fromServiceError(status));
-          else settle(() => decodeGetServersResponse(body as Buffer), resolve, reject);
+          else resolve(body);
         },
       },
       0,
     );
     const timer = setTimeout(() => {
-      const message = `${address} has not answered GetServers within ${limits.serversTimeoutMs} ms`;
+      const message = `${address} has not answered ${method} within ${timeoutMs} ms`;
       reject(new ProglogError("DEADLINE_EXCEEDED", message));
       call.cancelWithStatus(STATUS.CANCELLED, message);
-    }, limits.serversTimeoutMs);
+    }, timeoutMs);
     timer.unref();
-    const request = encodeGetServersRequest();
     const frame = Buffer.alloc(FRAME_HEAD_BYTES + request.length);
     frame.writeUInt32BE(request.length, 1);
     frame.set(request, FRAME_HEAD_BYTES);
@@ -65,12 +84,4 @@ export async function queryServers({
     call.sendMessageWithContext({}, frame);
     call.halfClose();
   });
-}
-
-function settle<T>(make: () => T, resolve: (value: T) => void, reject: (error: Error) => void) {
-  try {
-    resolve(make());
-  } catch (error) {
-    reject(ProglogError.from(error));
-  }
 }

@@ -2,6 +2,7 @@ import {
   type ConsumeBatchResponse,
   decodeConsumeBatchResponse,
   encodeConsumeRequest,
+  hasErrorInfo,
   type RequestedTopic,
 } from "../../api/index.ts";
 import {
@@ -15,8 +16,9 @@ import {
   withFields,
 } from "../../base/index.ts";
 import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
+import type { Routing } from "../connection/route.ts";
 import { Backoff, type RetryPolicy } from "../retry.ts";
-import { Silence } from "./silence.ts";
+import { leaderHas, Silence } from "./silence.ts";
 
 /** The offsets to read: from `from` up to but not including `end`. */
 export interface ReadRange extends RequestedTopic {
@@ -49,9 +51,9 @@ export interface LastBatch {
  * those without a record, so no record is skipped or repeated as long as the log is the same. To
  * detect a log that was restored from an older copy, the last batch is requested again and compared.
  *
- * A partitioned server does not notice the partition at once, and one with a hanging disk still
- * answers pings. If a server sends nothing for `patienceMs` although the records exist, the client
- * tries another one. If there is no leader for that long, reading fails.
+ * A stream that waits leaves a server that is not ready, if another one is. It also leaves a server
+ * that sends nothing for `patienceMs` although the records exist. Without `follow`, reading fails if
+ * there is no leader for that long.
  */
 export async function* readBatches(
   connection: Connection,
@@ -77,16 +79,23 @@ export async function* readBatches(
     const maxBytes = range.bytesMax === undefined ? 0 : range.bytesMax + (known?.batchLength ?? 0);
     const asked = withFields(range, { topicEpoch, offset, maxRecords, maxBytes });
     const request = encodeConsumeRequest(asked);
-    const { call, release } = connection.readStream("ConsumeBatches", request, range);
+    const routing: Routing = {
+      onUnready: () => {
+        if (silence.mayLeave) call.destroy(SERVER_NOT_READY);
+      },
+    };
+    const { call, release } = connection.readStream("ConsumeBatches", request, range, routing);
     const beganMs = performance.now();
     const nextBefore = next;
     let hasMessages = false;
+    let hasEnded = false;
     let failure: ProglogError;
     const silence = new Silence(connection, range, { patienceMs, silentStreams }, (silentMs) => {
       silentStreams += 1;
       const mayBeHeld = topicEpoch !== undefined && !range.follow;
       const cause = mayBeHeld ? ": an open transaction may hold it back" : "";
       const message = `${serverOf(call)} has not sent offset ${next} for ${silentMs} ms${cause}`;
+      routing.avoidServer?.();
       call.destroy(new ProglogError("UNAVAILABLE", message));
     });
     try {
@@ -127,8 +136,14 @@ export async function* readBatches(
         if (next === nextBefore) seen.header = undefined;
         return;
       }
+      hasEnded = true;
       throw new ProglogError("UNAVAILABLE", `${serverOf(call)} ended the stream`);
     } catch (caught) {
+      silence.end();
+      if (caught === SERVER_NOT_READY) {
+        silentStreams += 1;
+        continue;
+      }
       const error = connection.errorOf(caught, range.signal);
       if (known !== undefined && GONE.includes(error.code)) {
         // The last batch was deleted. The batches after it may still exist.
@@ -140,7 +155,14 @@ export async function* readBatches(
       if (range.follow && performance.now() - beganMs > patienceMs) backoff.reset();
       const isOverdue = !range.follow && performance.now() - progressedMs > patienceMs;
       const isLeaderless = error.code === "NOT_LEADER" && isOverdue;
-      if (!error.retryable || isLeaderless || backoff.failed(error)) throw error;
+      if (range.follow && (hasEnded || isEndedByProxy(caught, error))) {
+        // Proxies end calls that are quiet. That is no failure if there was no record to send.
+        const isQuiet = leaderHas(connection, range, next).then((has) => {
+          if (has === false) backoff.reset();
+          return has === false;
+        });
+        if (backoff.failed(error) && !(await isQuiet)) throw error;
+      } else if (!error.retryable || isLeaderless || backoff.failed(error)) throw error;
       failure = error;
     } finally {
       silence.end();
@@ -154,6 +176,18 @@ export async function* readBatches(
  * Errors of a server that no longer has the last batch: it was deleted by retention, or is damaged.
  */
 const GONE: readonly ErrorCode[] = ["OFFSET_OUT_OF_RANGE", "DATA_LOSS"];
+
+/** Ends a stream that continues on another server. Programs never get it. */
+const SERVER_NOT_READY = new Error("the server is not ready");
+
+/** What the statuses of a proxy's time limits become: 502 to 504, a reset stream, a closed connection. */
+const OF_PROXIES: readonly ErrorCode[] = ["UNAVAILABLE", "DEADLINE_EXCEEDED", "INTERNAL"];
+
+/** Whether a stream that had begun ended with a status that no server of proglog has sent. */
+function isEndedByProxy(caught: unknown, { code, notAppended }: ProglogError): boolean {
+  if (caught instanceof ProglogError || notAppended) return false;
+  return OF_PROXIES.includes(code) && !hasErrorInfo(caught);
+}
 
 /** The records from an offset on. It counts too few if the offset is within a batch with gaps. */
 function countRecords(batches: readonly Uint8Array[], from: number): number {

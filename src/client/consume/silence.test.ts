@@ -8,7 +8,7 @@ import { Silence } from "./silence.ts";
 
 const RANGE = { log: "orders", follow: true, minOffset: undefined, signal: undefined };
 
-/** A stream that waits for offset 7, and followers that all have these offsets. */
+/** A stream that waits for offset 7, and a leader that has these offsets. */
 function waiting(t: TestContext, offsets: object, silentStreams = 0) {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const unary = t.mock.fn(() => Promise.resolve(offsets));
@@ -26,7 +26,7 @@ function waiting(t: TestContext, offsets: object, silentStreams = 0) {
   return { silence, told, pass, unary };
 }
 
-test("a record that arrives right after the followers have named it keeps the stream", async (t) => {
+test("a record that arrives right after the leader has named it keeps the stream", async (t) => {
   const { silence, told, pass } = waiting(t, { next: 8 });
   await pass(1_000);
   silence.end();
@@ -48,10 +48,9 @@ test("each silent stream doubles the time for the next one", async (t) => {
   assert.deepEqual(told, [4_000]);
 });
 
-for (const [silentStreams, calls] of [2, 3, 2].entries()) {
-  test(`after ${silentStreams} silent streams, ${calls} calls shift the turn of the followers`, async (t) => {
-    const { pass, unary } = waiting(t, { next: 8 }, silentStreams);
-    await pass(1_000 * 2 ** silentStreams);
-    assert.equal(unary.mock.callCount(), calls);
-  });
-}
+test("a silent stream causes one call to the leader for each period of silence", async (t) => {
+  const { pass, unary } = waiting(t, { next: 7 });
+  await pass(1_000, 1_000);
+  const routes = unary.mock.calls.map((call) => (call.arguments as { route?: string }[])[3]?.route);
+  assert.deepEqual(routes, ["leader", "leader"]);
+});

@@ -21,15 +21,16 @@ interface SilenceOptions {
 /**
  * Tells when one stream has sent nothing for too long, although its next record exists. Without
  * `follow` it always exists. With `follow` there may be no new record for any length of time, so the
- * followers are asked.
+ * leader is asked.
  */
 export class Silence {
   readonly #connection: Connection;
   readonly #range: WatchedRange;
   readonly #limitMs: number;
-  readonly #calls: number;
+  readonly #unreadyMs: number;
   readonly #onTooLong: (silentMs: number) => void;
   #timer: NodeJS.Timeout | undefined;
+  #beganMs = 0;
 
   constructor(
     connection: Connection,
@@ -43,13 +44,21 @@ export class Silence {
     // On a slow connection, one message can need longer than the first limit.
     const grownMs = Math.max(patienceMs, limits.followSilenceMsMin) * 2 ** silentStreams;
     this.#limitMs = range.follow ? Math.min(grownMs, limits.timerMsMax) : patienceMs;
-    // Calls go to the followers in turn, so two of them reach another one than the silent one. With
-    // always the same number, each new stream could have the turn of the silent one again.
-    this.#calls = 2 + (silentStreams % 2);
+    this.#unreadyMs = limits.followSilenceMsMin * 2 ** silentStreams;
   }
 
   /** The reader waits for this offset from now on. */
   begin(offset: number): void {
+    this.#beganMs = performance.now();
+    this.#wait(offset);
+  }
+
+  /** Whether the stream has waited long enough to leave a server that is not ready. */
+  get mayLeave(): boolean {
+    return this.#timer !== undefined && performance.now() - this.#beganMs >= this.#unreadyMs;
+  }
+
+  #wait(offset: number): void {
     if (this.#range.follow) this.#after(this.#limitMs, () => void this.#check(offset));
     else this.#after(this.#limitMs, () => this.#onTooLong(this.#limitMs));
   }
@@ -66,27 +75,28 @@ export class Silence {
 
   async #check(offset: number): Promise<void> {
     const timer = this.#timer;
-    const exists = await this.#existsOnFollower(offset);
+    const exists = await leaderHas(this.#connection, this.#range, offset);
     if (timer !== this.#timer) return;
     // A record that was appended just now may be on its way.
-    if (exists) this.#after(limits.followSilenceMsMin, () => this.#onTooLong(this.#limitMs));
-    else this.begin(offset);
+    if (exists === true)
+      this.#after(limits.followSilenceMsMin, () => this.#onTooLong(this.#limitMs));
+    else this.#wait(offset);
   }
+}
 
-  /** Failed calls count as no: the stream reports what is wrong with its topic or its connection. */
-  #existsOnFollower(offset: number): Promise<boolean> {
-    const { log, partition, minOffset = 0, signal } = this.#range;
-    const request = encodeGetOffsetsRequest({ log, partition, timestampMs: undefined });
-    const options = { timeoutMs: this.#limitMs, signal };
-    return new Promise((resolve) => {
-      const calls = Array.from({ length: this.#calls }, () =>
-        this.#connection
-          .unary("GetOffsets", request, decodeGetOffsetsResponse, options)
-          .then(({ next, stable = next }) => {
-            if (stable > offset && next > minOffset) resolve(true);
-          }),
-      );
-      void Promise.allSettled(calls).then(() => resolve(false));
-    });
-  }
+/**
+ * Whether the leader has the record at which a stream waits. Resolves with undefined if the call
+ * fails: the stream reports what is wrong with its topic or its connection.
+ */
+export function leaderHas(
+  connection: Connection,
+  { log, partition, minOffset = 0, signal }: WatchedRange,
+  offset: number,
+): Promise<boolean | undefined> {
+  const request = encodeGetOffsetsRequest({ log, partition, timestampMs: undefined });
+  const options = { timeoutMs: limits.attemptTimeoutMs, signal, route: "leader" } as const;
+  return connection.unary("GetOffsets", request, decodeGetOffsetsResponse, options).then(
+    ({ next, stable = next }) => stable > offset && next > minOffset,
+    () => undefined,
+  );
 }

@@ -5,6 +5,7 @@ import {
   type ServerDuplexStream,
   type ServerUnaryCall,
   type ServerWritableStream,
+  type ServiceDefinition,
   type UntypedServiceImplementation,
 } from "@grpc/grpc-js";
 import * as api from "../../api/index.ts";
@@ -68,6 +69,8 @@ export class FakeLogServer implements AsyncDisposable {
   onCall: (name: string, request: Buffer) => void = () => undefined;
   /** If true, calls of `Produce` are accepted and never answered. */
   holds = false;
+  /** The answer of health checks; undefined: they and other reads with one answer hang. */
+  health: api.HealthStatus | undefined = "SERVING";
   /** The answer of `GetServers`, which may be wrong. What it throws is the call's error. */
   onGetServers: () => api.ServerListings = () => ({ clusterId: "c", term: 7, servers: [] });
   /** Called before each message of a read. What it throws ends the stream. */
@@ -124,6 +127,12 @@ export class FakeLogServer implements AsyncDisposable {
   async restart(): Promise<void> {
     this.#server = new Server();
     this.#server.addService(api.LOG_METHODS, this.#handlers());
+    this.#server.addService({ Check: api.HEALTH_METHODS.Check } as unknown as ServiceDefinition, {
+      Check: (_call: unknown, answer: sendUnaryData<api.HealthStatus>) => {
+        this.calls.set("Check", (this.calls.get("Check") ?? 0) + 1);
+        if (this.health !== undefined) answer(null, this.health);
+      },
+    });
     this.#port = await new Promise<number>((resolve, reject) => {
       this.#server.bindAsync(this.address, this.#credentials, (error, port) => {
         if (error === null) resolve(port);
@@ -143,7 +152,7 @@ export class FakeLogServer implements AsyncDisposable {
       (call: ServerUnaryCall<Buffer, Buffer>, callback: sendUnaryData<Buffer>): void => {
         try {
           this.#count(name, name === "GetServers" ? undefined : call.request);
-          if (name === "Produce" && this.holds) return;
+          if (name === "Produce" ? this.holds : this.health === undefined) return;
           callback(null, answer(call.request));
         } catch (error) {
           callback(api.toServiceError(ProglogError.from(error)));

@@ -1,0 +1,130 @@
+import * as limits from "../limits.ts";
+import type { ServerConnection } from "./server-connection.ts";
+import { isServing } from "./server-query.ts";
+
+/** The connections, as `ServerHealth` needs them. */
+export interface HealthHost {
+  /** Connected servers, in no order. */
+  readonly ready: () => readonly ServerConnection[];
+  /** The result of `stateOf` has changed for a server. */
+  readonly changed: () => void;
+}
+
+/** `unknown`: a check is running, and there is no recent result. */
+export type HealthState = "serving" | "not-serving" | "unknown";
+
+interface Health {
+  isServing: boolean;
+  checkedMs: number;
+  isChecking: boolean;
+  /** A call has used the server since the last tick. */
+  isUsed: boolean;
+  /** The running calls. Each function asks its call to leave the server. */
+  readonly calls: Set<{ readonly leave: (() => void) | undefined }>;
+}
+
+/**
+ * Finds the servers that should not get reads, with gRPC's health check, which all releases answer.
+ * A server fails it while it has no cluster or no leader, is behind, or does not answer in time.
+ *
+ * Only the servers that reads use are checked regularly. `Watch` would need no polling, but it would
+ * keep the process alive, and would not notice a server that hangs.
+ */
+export class ServerHealth {
+  readonly #host: HealthHost;
+  readonly #servers = new WeakMap<ServerConnection, Health>();
+  #timer: NodeJS.Timeout | undefined;
+  #isClosed = false;
+
+  constructor(host: HealthHost) {
+    this.#host = host;
+  }
+
+  /** The state of a connected server. Starts a check if there is no recent result. */
+  stateOf(server: ServerConnection): HealthState {
+    const health = this.#healthOf(server);
+    if (performance.now() - health.checkedMs < limits.healthResultMsMax) {
+      return health.isServing ? "serving" : "not-serving";
+    }
+    void this.#check(server);
+    return "unknown";
+  }
+
+  /**
+   * Registers a call until the returned function is called. `leave` is called while the server is not
+   * serving and another one is.
+   */
+  track(server: ServerConnection, leave: (() => void) | undefined): () => void {
+    const health = this.#healthOf(server);
+    const call = { leave };
+    health.isUsed = true;
+    health.calls.add(call);
+    this.#tickLater();
+    return () => void health.calls.delete(call);
+  }
+
+  /** The last result says nothing about the server: it has a new connection, or has refused a call. */
+  forget(server: ServerConnection): void {
+    this.#healthOf(server).checkedMs = -Infinity;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearTimeout(this.#timer);
+  }
+
+  #healthOf(server: ServerConnection): Health {
+    let health = this.#servers.get(server);
+    if (health === undefined) {
+      const unchecked = { isServing: true, checkedMs: -Infinity, isChecking: false };
+      health = { isUsed: false, calls: new Set(), ...unchecked };
+      this.#servers.set(server, health);
+    }
+    return health;
+  }
+
+  #tickLater(): void {
+    if (this.#isClosed) return;
+    this.#timer ??= setTimeout(() => this.#tick(), limits.healthIntervalMs).unref();
+  }
+
+  #tick(): void {
+    this.#timer = undefined;
+    const servers = this.#host.ready();
+    for (const server of servers) {
+      const health = this.#healthOf(server);
+      const isOpen = health.calls.size > 0;
+      if (isOpen) this.#tickLater();
+      const isDue = isOpen || health.isUsed || !health.isServing;
+      health.isUsed = false;
+      if (isDue && servers.length > 1) void this.#checkInUse(server);
+    }
+  }
+
+  /** The calls of a server leave it only for one that has answered since it failed. */
+  async #checkInUse(server: ServerConnection): Promise<void> {
+    const { calls } = this.#healthOf(server);
+    if ((await this.#check(server)) !== false || calls.size === 0) return;
+    const others = this.#host.ready().filter((other) => other !== server);
+    const checks = others.map(async (other) => {
+      if ((await this.#check(other)) === true) for (const { leave } of [...calls]) leave?.();
+    });
+    await Promise.all(checks);
+  }
+
+  /** Resolves with undefined if another check of the server is running. */
+  async #check(server: ServerConnection): Promise<boolean | undefined> {
+    const health = this.#healthOf(server);
+    if (health.isChecking || this.#isClosed) return undefined;
+    health.isChecking = true;
+    const result = await isServing(server);
+    const nowMs = performance.now();
+    const isNews =
+      result !== health.isServing || nowMs - health.checkedMs >= limits.healthResultMsMax;
+    health.isChecking = false;
+    health.isServing = result;
+    health.checkedMs = nowMs;
+    if (isNews) this.#host.changed();
+    return result;
+  }
+}
