@@ -13,7 +13,6 @@ import type { StartOptions } from "./archive/restore.ts";
 import { Cluster, LOG_NAME } from "./cluster/cluster.ts";
 import { openClusterLog } from "./cluster/forwarding.ts";
 import { AgentGossip, hadOthers } from "./cluster/gossip.ts";
-import { Leaderless } from "./cluster/readiness.ts";
 import { seedRetention } from "./cluster/retention-seed.ts";
 import { AgentCommitLog } from "./commit-log.ts";
 import type { ClusterCommitLog } from "./commit-log.ts";
@@ -222,12 +221,12 @@ async function start(config: AgentConfig, options: AgentOptions, stops: StopStac
     trace: (call) => spans.begin(() => call.child("log.append")),
     resumeTrace: (traceparent) =>
       spans.begin(() => telemetry.resumeTrace(traceparent, "log.forwarded")),
+    readRefusal: () => cluster.readiness.readRefusal,
   });
   security.gate?.useTopics(topics);
   const tails = new Tails(topics);
   tails.onRead = (records) => observer.count("read_records_total", records);
-  const leaderless = new Leaderless(replica, tails);
-  stops.started(() => leaderless.close());
+  cluster.readiness.dismissReads = (error) => tails.dismiss(error);
   const {
     groups,
     work,

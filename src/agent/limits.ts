@@ -18,8 +18,12 @@ export const autopilotRemoveAfterMsMin = 60_000;
 export const promotedSilentMs = 1_000;
 /** After this time without a leader, a server ends waiting reads with `NOT_LEADER`. */
 export const leaderlessWaitMsMax = 10_000;
-/** The delay before a server checks again whether it has caught up. */
-export const readinessRetryMs = 100;
+/** After this time without a leader, a voter answers reads from what it has, even if it is behind. */
+export const leaderlessReadsAfterMs = 3_000;
+/** A follower that needs this long to get what the leader has committed is not ready, and refuses reads. */
+export const readLagMsMax = 1_000;
+/** The interval at which a follower measures that. The three times above are multiples of it. */
+export const readinessTickMs = 250;
 /** The voters to which a stopping leader tries to transfer leadership, and the timeout for each. */
 export const transferAttemptsMax = 2;
 export const transferTimeoutMs = 750;

@@ -16,9 +16,8 @@ import {
   reportUnknownFields,
 } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
-import { DEFAULT_TARGET } from "../base/index.ts";
 import type { RecordCursor, RecordHeader, RecordInput } from "../base/index.ts";
-import { findPartition, readRecord } from "../service/index.ts";
+import { readRecord, tailsOf } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
@@ -70,7 +69,7 @@ export async function consumeOne(context: GatewayContext, exchange: Exchange): P
   );
   const { span } = exchange.call;
   const json = await readRecord(
-    context.tails.of(findPartition(context.topics, DEFAULT_TARGET)),
+    await tailsOf(context.tails, { log: "" }, undefined, () => exchange.signal),
     offset,
     () => exchange.signal,
     encodeBookRecord,

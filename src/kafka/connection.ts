@@ -294,6 +294,15 @@ export class KafkaConnection {
     if (last?.state !== "waiting" || this.#isOver) return false;
     const { handler, header } = last;
     if (this.#exchanges.length > 1 && !handler.isPipelined) return false;
+    const refusal = this.#withoutCluster();
+    if (refusal !== undefined) {
+      // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
+      // bootstrap server only after a reset. Node cannot reset a connection with TLS.
+      this.#options.onRefused(refusal.message, this.#clientId);
+      if ("encrypted" in this.#socket) this.#socket.destroy();
+      else this.#socket.resetAndDestroy();
+      return false;
+    }
     if (handler.needsLogin && !this.#login.isOpen) {
       const remedy = "configure SASL or a client certificate";
       const message = `the client sent ${handler.name} before it authenticated: ${remedy}`;
@@ -310,6 +319,13 @@ export class KafkaConnection {
     API_VERSIONS.encodeResponse(writer, supportedVersions(KAFKA_ERROR.unsupportedVersion), 0);
     finish(last, framed(writer));
     return true;
+  }
+
+  /** A member that is only behind still answers, because it sends clients to the leader. */
+  #withoutCluster(): ProglogError | undefined {
+    const { topics, name } = this.#options.services;
+    const refusal = topics.readRefusal?.();
+    return refusal && topics.servers().servers.some(({ id }) => id === name) ? undefined : refusal;
   }
 
   async #run(exchange: Exchange): Promise<void> {

@@ -66,6 +66,8 @@ export interface ClusterLogOptions {
    */
   readonly trace?: ((call: Span) => Span | undefined) | undefined;
   readonly resumeTrace?: ResumeTrace | undefined;
+  /** See `Topics.readRefusal`. Default: reads are always answered. */
+  readonly readRefusal?: (() => ProglogError | undefined) | undefined;
   /** Default: `setImmediate`. */
   readonly schedule?: ((task: () => void) => void) | undefined;
 }
@@ -79,6 +81,7 @@ export interface ClusterLogOptions {
 export class ClusterLog {
   /** Changes are not forwarded, because only the leader has connections of transactional producers. */
   readonly transactions: ReplicaTransactions;
+  readonly readRefusal: () => ProglogError | undefined;
   readonly #replica: Replica;
   readonly #gate: AppendGate;
   readonly #clock: Clock;
@@ -99,6 +102,7 @@ export class ClusterLog {
     } = options;
     this.#replica = replica;
     this.#gate = gate;
+    this.readRefusal = options.readRefusal ?? (() => undefined);
     this.#clock = clock;
     this.#observer = observer;
     this.#trace = options.trace ?? (() => undefined);

@@ -57,12 +57,7 @@ export { Linked, LinkedList } from "./linked-list.ts";
 export { describeTopic, listTopics, listTotals } from "./list-topics.ts";
 export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
-export {
-  firstAtTime,
-  newestRecord,
-  SEARCH_MEMORY_BYTES,
-  type TimedOffset,
-} from "./offsets-by-time.ts";
+export { firstAtTime, newestRecord, type TimedOffset } from "./offsets-by-time.ts";
 export { searchRecords } from "./search/search.ts";
 export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";
 export type { TailOptions, TailSink, TailStream } from "./tails/stream.ts";

@@ -13,7 +13,7 @@ import {
 import type { PartitionInfo, TopicInfo, TopicTotals, TopicTotalsPage } from "../base/index.ts";
 import type { CallAccess } from "./access/call-access.ts";
 import * as limits from "./limits.ts";
-import { findPartition } from "./targets.ts";
+import { checkReadable, findPartition } from "./targets.ts";
 import { TopicIds } from "./topic-ids.ts";
 import type { ListedTopic, Topics } from "./topics.ts";
 
@@ -32,6 +32,7 @@ export async function listTopics(
   request: ListTopicsRequest,
   access: ListAccess,
 ): Promise<TopicPage> {
+  checkReadable(from);
   const { found, more } = await findPage(from.listed.sorted, request, access, PARTITION_BYTES);
   const ids = new TopicIds(from.servers().clusterId);
   return { topics: found.map((topic) => describe(from, topic, ids)), more, ...from.reclaimStatus };
@@ -43,6 +44,7 @@ export async function listTotals(
   request: ListTopicsRequest,
   access: ListAccess,
 ): Promise<TopicTotalsPage> {
+  checkReadable(from);
   const { found, more } = await findPage(from.listed.sorted, request, access, 0);
   const ids = new TopicIds(from.servers().clusterId);
   const topics = found.map((topic) => totalsOf(from, topic, ids));
@@ -115,6 +117,7 @@ export async function describeTopic(
     const message = `the topic "${name}" has one partition and no settings: request its offsets instead`;
     throw new ProglogError("INVALID_ARGUMENT", message);
   }
+  checkReadable(from);
   await from.readBarrier(signal);
   const topic = from.listed.named(name);
   if (topic === undefined) throw unknownTopic(name, from.listed.names);

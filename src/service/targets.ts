@@ -45,11 +45,17 @@ export function targetOf(
   return partitionIn(isInternalName(log) ? { log, partition } : request);
 }
 
+/** Throws `UNAVAILABLE` if this server must not answer reads: its log may be empty or far behind. */
+export function checkReadable(topics: Topics): void {
+  const refusal = topics.readRefusal?.();
+  if (refusal !== undefined) throw refusal;
+}
+
 /**
  * The readers of the partition that a request names. Returns a promise if this server must first
  * catch up: for a linearizable request, and if it does not know the topic, or only an earlier one
- * with its name. Throws or rejects with `PERMISSION_DENIED`, and with `UNKNOWN_LOG` also if another
- * topic has the name now.
+ * with its name. Throws or rejects with `PERMISSION_DENIED`, like `checkReadable`, and with
+ * `UNKNOWN_LOG` also if another topic has the name now.
  */
 export function tailsOf(
   tails: Tails,
@@ -59,6 +65,7 @@ export function tailsOf(
 ): PartitionTails | Promise<PartitionTails> {
   access?.check(request.log);
   const of = partitionIn(request);
+  checkReadable(tails.topics);
   // The topic that this server knows may have been deleted and created again.
   const known = request.linearizable === true ? undefined : tails.topics.partition(of);
   const isMeant = known !== undefined && epochFits(known, request);

@@ -9,6 +9,7 @@ import type {
   CompactionRound,
   Isolation,
   ProducerIdentity,
+  ProglogError,
   ReclaimStatus,
   RecordInput,
   ServersInfo,
@@ -85,6 +86,12 @@ export interface Topics {
    * section 6.4 of the Raft dissertation). The high watermark then includes it.
    */
   readBarrier(signal?: AbortSignal): Promise<void>;
+
+  /**
+   * Why clients must not read records, offsets and topics from this server now: it has no cluster, or
+   * is behind. Undefined if they may.
+   */
+  readRefusal?(): ProglogError | undefined;
 
   servers(): ServersInfo;
 

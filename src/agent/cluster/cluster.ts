@@ -72,7 +72,7 @@ export class Cluster {
   readonly #addresses: PeerAddresses;
   /** Answers the commands of operators. */
   readonly control: AgentControl;
-  readonly #status: ClusterOptions["status"];
+  readonly readiness: ClusterReadiness;
   readonly #observer: Observer;
   readonly #metrics: ClusterMetrics;
   readonly #topicMetrics: TopicMetrics;
@@ -81,7 +81,6 @@ export class Cluster {
   #groups: GroupControl | undefined;
   #bootstrapper: Bootstrapper | undefined;
   #reconciler: Reconciler | undefined;
-  #readiness: ClusterReadiness | undefined;
   readonly #autopilotOptions: AutopilotOptions | undefined;
   #autopilot: Autopilot | undefined;
 
@@ -103,7 +102,11 @@ export class Cluster {
     this.links = made.links;
     this.#addresses = made.addresses;
     this.#replicaId = data.directory.meta.replicaId;
-    this.#status = status;
+    this.readiness = new ClusterReadiness(
+      made.replica,
+      (reason) => status.stands(reason),
+      ports.clock,
+    );
     this.#observer = observer;
     this.#ports = ports;
     this.#autopilotOptions = autopilot;
@@ -176,7 +179,12 @@ export class Cluster {
         schedule: ports.schedule,
       });
       const cluster = new Cluster(data, options, { replica, links, addresses });
-      cluster.#bootstrapper = await cluster.#openBootstrapper(data.directory, options);
+      cluster.#bootstrapper = await cluster
+        .#openBootstrapper(data.directory, options)
+        .catch((error: unknown) => {
+          cluster.readiness.close();
+          throw error;
+        });
       return cluster;
     } catch (error) {
       await links.close();
@@ -249,8 +257,6 @@ export class Cluster {
     if (autopilot !== undefined) {
       this.#autopilot = new Autopilot({ ...autopilot, replica, membership, observer, clock });
     }
-    const stands = (reason: string | undefined): void => this.#status.stands(reason);
-    this.#readiness = new ClusterReadiness(replica, this.#replicaId, stands, clock);
   }
 
   /** Stops changes of the members, and hands the leadership over. */
@@ -258,7 +264,7 @@ export class Cluster {
     await this.#autopilot?.close();
     await this.#bootstrapper?.close();
     await this.#reconciler?.close();
-    this.#readiness?.close();
+    this.readiness.close();
     await handOver(this.replica, this.#replicaId, this.#ports.clock);
   }
 
@@ -267,7 +273,7 @@ export class Cluster {
     await this.#autopilot?.close();
     await this.#bootstrapper?.close();
     await this.#reconciler?.close();
-    this.#readiness?.close();
+    this.readiness.close();
     await this.replica.close();
     await this.links.close();
   }

@@ -16,9 +16,9 @@ interface ForwardingDeps {
 export function openClusterLog(
   { replica, calls, appendDrain }: ForwardingDeps,
   observer: Observer,
-  options: AgentPorts & Pick<ClusterLogOptions, "trace" | "resumeTrace"> = {},
+  options: AgentPorts & Pick<ClusterLogOptions, "trace" | "resumeTrace" | "readRefusal"> = {},
 ): ClusterLog {
-  const { clock, random, schedule, trace, resumeTrace } = options;
+  const { clock, random, schedule, trace, resumeTrace, readRefusal } = options;
   const log = new ClusterLog(replica, {
     gate: appendDrain,
     ask: (leader, payload, timeoutMs) =>
@@ -29,6 +29,7 @@ export function openClusterLog(
     schedule,
     trace,
     resumeTrace,
+    readRefusal,
   });
   calls.handle("forwardAppends", (payload, { clusterId, name, replicaId }) => {
     if (clusterId === "") throw notInCluster(name);

@@ -1,123 +1,138 @@
 import { membersOf, ProglogError, systemClock } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import type { Replica } from "../../replica/index.ts";
-import type { Tails } from "../../service/index.ts";
 import * as limits from "../limits.ts";
 
+const NOT_JOINED = "the server has not joined a cluster yet";
+const NO_LEADER = "no leader is known";
+const CATCHING_UP = "the server is catching up with the leader";
+
+type WatchedReplica = Pick<Replica, "replicaId" | "status" | "onChange" | "readBarrier">;
+
 /**
- * Whether this server is ready as a member of its cluster: it is in the configuration, knows the leader, and has all
- * entries that were committed when it found that leader. After a time without a leader, it must catch up again.
+ * Decides whether this server is ready, and whether it answers reads.
+ *
+ * It is ready if it is a member, knows the leader, and has what that leader has committed. Heartbeats do not carry the
+ * leader's commit index, so a follower finds its lag with one read barrier after another.
+ *
+ * A server that is not ready still answers reads during an election, and a voter does so without a majority. It refuses
+ * them if it has no cluster, has not caught up since its start, or is behind its leader.
+ *
+ * Times are counted in ticks, so a pause of the process counts as one tick and does not look like a lag.
  */
 export class ClusterReadiness {
-  readonly #replica: Replica;
-  readonly #replicaId: number;
+  /** Ends the reads that wait for new records, so that their clients continue with another server. */
+  dismissReads: (error: ProglogError) => void = () => undefined;
+  readonly #replica: WatchedReplica;
   readonly #clock: Clock;
   readonly #ended = new AbortController();
   readonly #unsubscribe: () => void;
   readonly #onChange: (reason: string | undefined) => void;
+  #refusal: string | undefined;
+  /** A barrier has passed in time since the last time without a leader. */
   #isCaughtUp = false;
-  #isCatchingUp = false;
-  #cancelTimer: (() => void) | undefined;
+  /** The last barrier that the leader confirmed has not passed in time, or there was none yet. */
+  #isBehind = true;
+  #barrier: { isConfirmed: boolean; lagMs: number } | undefined;
+  #leaderlessMs = 0;
+  #cancelTick: (() => void) | undefined;
 
   /** `onChange` gets the reason why the server is not ready, or undefined; at once and after each change. */
   constructor(
-    replica: Replica,
-    replicaId: number,
+    replica: WatchedReplica,
     onChange: (reason: string | undefined) => void,
     clock: Clock = systemClock,
   ) {
     this.#replica = replica;
-    this.#replicaId = replicaId;
     this.#onChange = onChange;
     this.#clock = clock;
-    this.#unsubscribe = replica.onChange(() => this.#update());
-    this.#update();
+    this.#unsubscribe = replica.onChange(() => this.#changed());
+    this.#changed();
+  }
+
+  /** Why this server answers no reads of records, offsets and topics now; undefined if it answers them. */
+  get readRefusal(): ProglogError | undefined {
+    if (this.#refusal === undefined) return undefined;
+    // With `notAppended`, the clients of all releases avoid this server for a while.
+    return new ProglogError("UNAVAILABLE", `${this.#refusal}: read from another server`, {
+      notAppended: true,
+    });
   }
 
   close(): void {
     this.#ended.abort();
-    this.#cancelTimer?.();
+    this.#cancelTick?.();
     this.#unsubscribe();
   }
 
-  #update(): void {
-    if (this.#ended.signal.aborted) return;
+  #changed(): void {
+    if (this.#update() === CATCHING_UP) void this.#passBarrier();
+  }
+
+  /** Returns the reason why the server is not ready. */
+  #update(): string | undefined {
+    if (this.#ended.signal.aborted) return undefined;
     const { configuration, leader } = this.#replica.status;
+    const isOwn = ({ replicaId }: { replicaId: number }): boolean =>
+      replicaId === this.#replica.replicaId;
     const members = membersOf(configuration);
-    const takesPart = members.some(({ replicaId }) => replicaId === this.#replicaId);
-    if (!takesPart || leader === 0) this.#isCaughtUp = false;
-    if (takesPart && members.length === 1) this.#onChange(undefined);
-    else if (!takesPart) this.#onChange("the server has not joined a cluster yet");
-    else if (leader === 0) this.#onChange("no leader is known");
-    else if (this.#isCaughtUp) this.#onChange(undefined);
-    else {
-      this.#onChange("the server is catching up with the leader");
-      void this.#catchUp();
+    const isMember = members.some(isOwn);
+    const isAlone = isMember && members.length === 1;
+    if (leader !== 0) this.#leaderlessMs = 0;
+    if (!isMember || leader === 0) this.#isCaughtUp = false;
+    if (isAlone) [this.#isCaughtUp, this.#isBehind] = [true, false];
+    else this.#cancelTick ??= this.#clock.after(limits.readinessTickMs, () => this.#tick());
+
+    let reason: string | undefined;
+    if (!isMember) reason = NOT_JOINED;
+    else if (!isAlone && leader === 0) reason = NO_LEADER;
+    else if (!this.#isCaughtUp) reason = CATCHING_UP;
+    // Without a majority, an operator needs the records that the remaining voters have.
+    const isLastResort =
+      this.#leaderlessMs >= limits.leaderlessReadsAfterMs && !configuration.learners.some(isOwn);
+    const refuses = !isMember || (this.#isBehind && !isLastResort);
+    this.#refusal = refuses && leader !== this.#replica.replicaId ? reason : undefined;
+    this.#onChange(reason);
+    return reason;
+  }
+
+  #tick(): void {
+    this.#cancelTick = undefined;
+    const { leader } = this.#replica.status;
+    const isLeader = leader === this.#replica.replicaId;
+    if (leader === 0) this.#leaderlessMs += limits.readinessTickMs;
+    const barrier = this.#barrier;
+    if (barrier?.isConfirmed === true) barrier.lagMs += limits.readinessTickMs;
+    if (!isLeader && barrier !== undefined && barrier.lagMs >= limits.readLagMsMax) {
+      [this.#isCaughtUp, this.#isBehind] = [false, true];
+    }
+    const reason = this.#update();
+    if (reason === CATCHING_UP || (reason === undefined && !isLeader)) void this.#passBarrier();
+    // Also at later ticks, because streams that were reading old records reach the end later.
+    const refusal = this.readRefusal;
+    if (refusal !== undefined) this.dismissReads(refusal);
+    else if (leader === 0 && this.#leaderlessMs % limits.leaderlessWaitMsMax === 0) {
+      const message =
+        "this server knows no leader: read from another one, which may have newer records";
+      this.dismissReads(new ProglogError("NOT_LEADER", message));
     }
   }
 
   /** A linearizable read waits for exactly the entries that this server lacks. */
-  async #catchUp(): Promise<void> {
-    if (this.#isCatchingUp) return;
-    this.#isCatchingUp = true;
+  async #passBarrier(): Promise<void> {
+    if (this.#barrier !== undefined) return;
+    const barrier = { isConfirmed: false, lagMs: 0 };
+    this.#barrier = barrier;
     try {
-      await this.#replica.readBarrier(this.#ended.signal);
-      this.#isCaughtUp = true;
+      await this.#replica.readBarrier(this.#ended.signal, () => (barrier.isConfirmed = true));
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
-      if (this.#ended.signal.aborted) return;
-      this.#cancelTimer = this.#clock.after(limits.readinessRetryMs, () => this.#update());
-    } finally {
-      this.#isCatchingUp = false;
-    }
-    if (this.#isCaughtUp) this.#update();
-  }
-}
-
-/**
- * A server that has lost its connection to the others, but not to its clients, gets no new records. After
- * `limits.leaderlessWaitMsMax` without a leader, it ends the streams that wait for records, and clients continue with
- * another server.
- */
-export class Leaderless {
-  readonly #replica: Pick<Replica, "status">;
-  readonly #tails: Pick<Tails, "dismiss">;
-  readonly #clock: Clock;
-  readonly #unsubscribe: () => void;
-  #cancelTimer: (() => void) | undefined;
-
-  constructor(
-    replica: Pick<Replica, "status" | "onChange">,
-    tails: Pick<Tails, "dismiss">,
-    clock: Clock = systemClock,
-  ) {
-    this.#replica = replica;
-    this.#tails = tails;
-    this.#clock = clock;
-    this.#unsubscribe = replica.onChange(() => this.#update());
-    this.#update();
-  }
-
-  close(): Promise<void> {
-    this.#unsubscribe();
-    this.#cancelTimer?.();
-    return Promise.resolve();
-  }
-
-  #update(): void {
-    if (this.#replica.status.leader === 0) {
-      this.#cancelTimer ??= this.#clock.after(limits.leaderlessWaitMsMax, () => this.#dismiss());
       return;
+    } finally {
+      this.#barrier = undefined;
     }
-    this.#cancelTimer?.();
-    this.#cancelTimer = undefined;
-  }
-
-  #dismiss(): void {
-    this.#cancelTimer = undefined;
-    const message =
-      "this server knows no leader: read from another one, which may have newer records";
-    this.#tails.dismiss(new ProglogError("NOT_LEADER", message));
-    this.#update();
+    // After a long wait, the leader is ahead again by what it has committed meanwhile.
+    if (barrier.lagMs < limits.readLagMsMax) [this.#isCaughtUp, this.#isBehind] = [true, false];
+    this.#changed();
   }
 }

@@ -1,0 +1,101 @@
+/** Reads while a server has no cluster, or is far behind. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Kafka, logLevel } from "kafkajs";
+
+import type { Agent } from "../../src/agent/index.ts";
+import { connect } from "../../src/client/index.ts";
+import { API_VERSIONS } from "../../src/kafka/messages/index.ts";
+import { startCluster, TestCluster, until } from "../support/cluster.ts";
+import { KafkaClient } from "../support/kafka-client.ts";
+import { startServer } from "../support/server.ts";
+
+const ONCE = { retry: { attemptsMax: 1, delayMsMin: 1, delayMsMax: 1 } };
+const READS_OVER_HTTP = [
+  "/?offset=0",
+  "/v1/records",
+  "/v1/records?from=end&follow=true",
+  "/v1/records?topic=orders&partition=all",
+  "/v1/offsets",
+  "/v1/offsets?topic=orders&linearizable=true",
+  "/v1/topics",
+  "/v1/topics/totals",
+  "/v1/topics/describe?topic=orders",
+];
+
+async function assertRefusesReads(server: Agent, reason: RegExp): Promise<void> {
+  // With gRPC's own scheme, the client uses only this server.
+  await using client = connect(`ipv4:${server.rpcAddress}`, ONCE);
+  const reads = [
+    () => client.read(0),
+    () => client.offsets(),
+    () => client.records().next(),
+    () => client.records({ from: 0, follow: true }).next(),
+    () => client.topic("orders", { partition: "all" }).records().next(),
+    () => client.search({ text: "a" }).next(),
+    () => client.topics().next(),
+  ];
+  for (const read of reads) await assert.rejects(read, { code: "UNAVAILABLE", message: reason });
+  await client.servers();
+
+  const url = `http://${server.httpAddress}`;
+  for (const path of READS_OVER_HTTP) {
+    const answer = await fetch(url + path);
+    assert.equal(answer.status, 503, path);
+    assert.match(await answer.text(), reason, path);
+  }
+  for (const path of ["/v1/status", "/v1/servers", "/healthz"]) {
+    assert.equal((await fetch(url + path)).status, 200, path);
+  }
+}
+
+test("a server that belongs to no cluster refuses reads on all ports, and says why", async (t) => {
+  const cluster = new TestCluster(t, { settings: { kafkaPort: "auto" } });
+  const empty = await cluster.start(0, { bootstrap: false, startJoinAddrs: ["127.0.0.1:1"] });
+  await assertRefusesReads(empty, /has not joined a cluster/);
+  using kafka = await KafkaClient.open(empty.kafkaAddress ?? "");
+  await assert.rejects(kafka.ask(API_VERSIONS, 0, {}), /closed the connection|ECONNRESET/);
+
+  const other = await startServer(t, { kafkaPort: "auto" });
+  await using client = connect(other.rpcAddress);
+  await client.createTopic("orders");
+  const brokers = [empty, other].map(({ kafkaAddress = "" }) => kafkaAddress);
+  const admin = new Kafka({ brokers, logLevel: logLevel.NOTHING }).admin();
+  await admin.connect();
+  const topics = await admin.listTopics().finally(() => admin.disconnect());
+  assert.deepEqual(topics, ["orders"], "kafkajs continues with its next bootstrap server");
+});
+
+test("clients do not notice a voter that catches up, which refuses reads", async (t) => {
+  const settings = { catchUpBytesPerSecond: 1024, fsync: "relaxed" } as const;
+  const cluster = await startCluster(t, 3, { settings });
+  const leader = await cluster.untilLed();
+  const at = cluster.agents.findIndex((agent) => agent !== leader);
+  await using writer = connect(leader.rpcAddress);
+  await writer.createTopic("bulk");
+  await cluster.agents[at]?.close();
+  // More than the servers keep in memory, so that the leader reads at its limited rate.
+  const value = "x".repeat(500_000);
+  for (let i = 0; i < 60; i++) await writer.topic("bulk").produce({ value });
+  await writer.createTopic("orders", { partitions: 4 });
+  await writer.produce({ value: "old" });
+  const late = await cluster.start(at);
+  await until(() => late.replica.leader !== undefined, "the server finds no leader");
+  await assertRefusesReads(late, /catching up/);
+
+  const others = cluster.agents.filter((agent) => agent !== late);
+  await until(() => others.every(({ commitLog }) => commitLog.highWatermark === 1), "no record");
+  await using client = connect(late.rpcAddress, { timeoutMs: Infinity });
+  for (let i = 0; i < 6; i++) assert.equal((await client.offsets()).next, 1);
+  await using records = client.topic("orders", { partition: "all" }).records({ follow: true });
+  const fresh = [0, 1, 2, 3].map((partition) => ({
+    topic: "orders",
+    partition,
+    records: [{ value: "new" }],
+  }));
+  await writer.produceAll(fresh);
+  for (const { records: sent } of fresh) {
+    assert.equal((await records.next()).value?.text(), sent[0]?.value);
+  }
+  assert.equal(late.readiness.ready, false, "it was behind all the time");
+});
