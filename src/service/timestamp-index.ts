@@ -141,12 +141,13 @@ export class SpanBudget {
     this.#added += count;
     if (this.#added < half) return;
     this.#added = 0;
-    this.#indexes = this.#indexes.filter((each) => each.deref() !== undefined);
-    const indexes = this.#indexes.map((each) => each.deref() as TimestampIndex);
+    const found = this.#indexes.map((each) => each.deref());
+    this.#indexes = this.#indexes.filter((_, at) => found[at] !== undefined);
+    const counts = found.map((index) => index?.spanCount ?? 0);
     const totalWith = (countMax: number): number =>
-      indexes.reduce((sum, { spanCount }) => sum + Math.min(spanCount, countMax), 0);
+      counts.reduce((sum, each) => sum + Math.min(each, countMax), 0);
     let countMax = limits.timeSpansPerIndexMax;
     while (countMax > 1 && totalWith(countMax) > half) countMax = Math.floor(countMax / 2);
-    for (const index of indexes) index.shrinkTo(countMax);
+    for (const index of found) index?.shrinkTo(countMax);
   }
 }
