@@ -106,7 +106,7 @@ export const REPLICA_BUGS: readonly Mistake[] = [
   {
     name: "barrier-without-round",
     file: "src/replica/replica.ts",
-    find: "    return this.#reads.barrier(signal);",
+    find: "    return this.#reads.barrier(signal, onConfirmed);",
     replace: "    return Promise.resolve();",
     why: "any server answers linearizable reads from its own state",
   },

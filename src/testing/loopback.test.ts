@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { connect as connectSocket } from "node:net";
 import { test } from "node:test";
 import { Kafka, logLevel } from "kafkajs";
-import { needsIpv6, occupy } from "../../test/support/loopback.ts";
+import { needsIpv6, occupy } from "../../test/system/support/loopback.ts";
 import { freePort } from "../../test/system/support/ports.ts";
 import { connect } from "../client/index.ts";
 import { startTestServer } from "./index.ts";

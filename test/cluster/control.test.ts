@@ -153,7 +153,9 @@ describe("a cluster and its operator", () => {
     });
     for (const leads of [true, false]) {
       const leader = await servers.untilLed();
-      const present = servers.agents.filter(({ readiness }) => readiness.ready);
+      const ready = () => servers.agents.filter(({ readiness }) => readiness.ready);
+      await until(() => ready().length === 4 - removed.length, "not all members are ready");
+      const present = ready();
       const gone = present.find((agent) => (agent === leader) === leads) ?? assert.fail();
       const before = removed.length;
       const other = present.find((agent) => agent !== gone) ?? assert.fail();

@@ -33,7 +33,7 @@ export class ClusterReadiness {
   #isCaughtUp = false;
   /** The last barrier that the leader confirmed has not passed in time, or there was none yet. */
   #isBehind = true;
-  #barrier: { isConfirmed: boolean; lagMs: number } | undefined;
+  #barrier: { readonly leader: number; isConfirmed: boolean; lagMs: number } | undefined;
   #leaderlessMs = 0;
   #cancelTick: (() => void) | undefined;
 
@@ -120,8 +120,10 @@ export class ClusterReadiness {
 
   /** A linearizable read waits for exactly the entries that this server lacks. */
   async #passBarrier(): Promise<void> {
-    if (this.#barrier !== undefined) return;
-    const barrier = { isConfirmed: false, lagMs: 0 };
+    const { leader } = this.#replica.status;
+    // A question to a former leader is repeated only after an election timeout.
+    if (this.#barrier?.isConfirmed === true || this.#barrier?.leader === leader) return;
+    const barrier = { leader, isConfirmed: false, lagMs: 0 };
     this.#barrier = barrier;
     try {
       await this.#replica.readBarrier(this.#ended.signal, () => (barrier.isConfirmed = true));
@@ -129,8 +131,10 @@ export class ClusterReadiness {
       if (!(error instanceof ProglogError)) throw error;
       return;
     } finally {
-      this.#barrier = undefined;
+      if (this.#barrier === barrier) this.#barrier = undefined;
     }
+    // The present barrier decides.
+    if (this.#barrier !== undefined) return;
     // After a long wait, the leader is ahead again by what it has committed meanwhile.
     if (barrier.lagMs < limits.readLagMsMax) [this.#isCaughtUp, this.#isBehind] = [true, false];
     this.#changed();

@@ -2,7 +2,7 @@ import assert from "node:assert/strict";
 import { Server } from "node:net";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
-import { greetingAt, needsIpv6, occupy } from "../../../test/support/loopback.ts";
+import { greetingAt, needsIpv6, occupy } from "../../../test/system/support/loopback.ts";
 import type { Fields } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { LOOPBACK_INCOMPLETE, openPort } from "./listen.ts";

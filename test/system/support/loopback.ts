@@ -5,8 +5,8 @@ import { networkInterfaces } from "node:os";
 import { text } from "node:stream/consumers";
 import type { TestContext } from "node:test";
 
-import { freePort } from "../system/support/ports.ts";
-import { skipUnless } from "./require.ts";
+import { freePort } from "./ports.ts";
+import { skipUnless } from "../../support/require.ts";
 
 export const needsIpv6: { skip?: string } = skipUnless(
   Object.values(networkInterfaces()).some((all) => all?.some(({ address }) => address === "::1")),
