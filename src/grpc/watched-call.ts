@@ -167,7 +167,7 @@ export function watching(observer: CallObserver): ServerInterceptor {
   const kinds = new Map<string, CallKind>();
   return (method, call) => {
     // Each reading client sends one a second, which would fill the access log and the traces.
-    if (method.path === HEALTH_METHODS.Check.path) return call as ServerInterceptingCall;
+    if (method.path === HEALTH_METHODS.Check.path) return call as unknown as ServerInterceptingCall;
     let kind = kinds.get(method.path);
     if (kind === undefined) {
       const [, service = "", name = ""] = method.path.split("/");

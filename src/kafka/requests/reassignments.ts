@@ -49,7 +49,8 @@ export async function alterPartitionReassignments(
   });
   const byName = new Map<string, Problem>(outcomes.map((each) => [each.name, each]));
   const responses = await answerPartitions(topics, (each, { name }) => {
-    const { errorCode, errorMessage } = problems.get(each) ?? (byName.get(name) as Problem);
+    const ofTopic = byName.get(name) as Problem;
+    const { errorCode, errorMessage } = problems.get(each) ?? ofTopic;
     return { partitionIndex: each.partitionIndex, errorCode, errorMessage };
   });
   return { allowReplicationFactorChange, errorCode: KAFKA_ERROR.none, responses };
