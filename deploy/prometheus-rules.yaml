@@ -107,7 +107,7 @@ groups:
       - alert: ProglogServerErrors
         expr: >
           sum by (instance) (rate(proglog_calls_total{code=~"INTERNAL|UNKNOWN|DATA_LOSS|UNAVAILABLE|5.."}[5m]))
-          / sum by (instance) (rate(proglog_calls_total[5m])) > 0.01
+          / sum by (instance) (rate(proglog_calls_total{service!="grpc.health.v1.Health"}[5m])) > 0.01
         for: 5m
         labels:
           severity: warning

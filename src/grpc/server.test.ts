@@ -206,7 +206,7 @@ test("a deadline of weeks does not pass at once, and only accepted encodings are
   assert.equal(leftMs.length, timeouts.length);
 });
 
-test("an observer gets every call but health checks", async () => {
+test("an observer gets every call of every service", async () => {
   const paths: string[] = [];
   const calls: CallObserver = {
     ...silentCallObserver,
@@ -219,7 +219,7 @@ test("an observer gets every call but health checks", async () => {
   const client = server.client();
   await client.unary("Produce", produceRequest("x"));
   await checkHealth(client, "");
-  assert.deepEqual(paths, ["/log.v1.Log/Produce"]);
+  assert.deepEqual(paths, ["/log.v1.Log/Produce", "/grpc.health.v1.Health/Check"]);
 });
 
 test("an internal error is reported to the observer, without details to the client", async () => {

@@ -5,7 +5,7 @@ import type {
   ServerInterceptingCallInterface,
   ServerInterceptor,
 } from "@grpc/grpc-js";
-import { HEALTH_METHODS, LOG_METHODS, statusName } from "../api/index.ts";
+import { LOG_METHODS, statusName } from "../api/index.ts";
 import type { CallFacts, CallKind, CallObserver, ObservedCall, Span } from "../base/index.ts";
 import { explainRefusals } from "./message-size.ts";
 import { openCallOf } from "./open-call.ts";
@@ -159,15 +159,13 @@ function lengthOf(message: unknown): number {
 }
 
 /**
- * Reports every call but health checks. It must be the first interceptor, so that it sees the
+ * Reports every call of every service. It must be the first interceptor, so that it sees the
  * rejections of the others.
  */
 export function watching(observer: CallObserver): ServerInterceptor {
   // Bounded by the number of methods: calls of unknown methods do not reach interceptors.
   const kinds = new Map<string, CallKind>();
   return (method, call) => {
-    // Each reading client sends one a second, which would fill the access log and the traces.
-    if (method.path === HEALTH_METHODS.Check.path) return call as unknown as ServerInterceptingCall;
     let kind = kinds.get(method.path);
     if (kind === undefined) {
       const [, service = "", name = ""] = method.path.split("/");
