@@ -50,6 +50,11 @@ export const serversTimeoutMs = 2_000;
 /** The interval of health checks of the servers that reads use, and the time limit of one. */
 export const healthIntervalMs = 1_000;
 export const healthTimeoutMs = 1_000;
+/**
+ * A stream waits for `followSilenceMsMin` before it leaves a server that is not ready. Each move without a
+ * record doubles that time up to this one, because a slow connection also delays health checks.
+ */
+export const unreadyWaitMsMax = 10_000;
 /** If the last health check of a server is older, a read waits for a new one. */
 export const healthResultMsMax = 10_000;
 /** The interval of a client's certificate checks. A change takes effect after two checks. */

@@ -69,6 +69,7 @@ export async function* readBatches(
   let hasGaps = false;
   let progressedMs = performance.now();
   let silentStreams = 0;
+  let moves = 0;
   // After a deletion, another topic may have the name. Its offsets mean other records.
   let { topicEpoch } = range;
   while (next < range.end && left > 0) {
@@ -90,14 +91,19 @@ export async function* readBatches(
     let hasMessages = false;
     let hasEnded = false;
     let failure: ProglogError;
-    const silence = new Silence(connection, range, { patienceMs, silentStreams }, (silentMs) => {
-      silentStreams += 1;
-      const mayBeHeld = topicEpoch !== undefined && !range.follow;
-      const cause = mayBeHeld ? ": an open transaction may hold it back" : "";
-      const message = `${serverOf(call)} has not sent offset ${next} for ${silentMs} ms${cause}`;
-      routing.avoidServer?.();
-      call.destroy(new ProglogError("UNAVAILABLE", message));
-    });
+    const silence = new Silence(
+      connection,
+      range,
+      { patienceMs, silentStreams, moves },
+      (silentMs) => {
+        silentStreams += 1;
+        const mayBeHeld = topicEpoch !== undefined && !range.follow;
+        const cause = mayBeHeld ? ": an open transaction may hold it back" : "";
+        const message = `${serverOf(call)} has not sent offset ${next} for ${silentMs} ms${cause}`;
+        routing.avoidServer?.();
+        call.destroy(new ProglogError("UNAVAILABLE", message));
+      },
+    );
     try {
       silence.begin(next);
       for await (const message of call as AsyncIterable<Buffer>) {
@@ -117,7 +123,7 @@ export async function* readBatches(
         const last = batches.at(-1);
         if (last === undefined) continue;
         silence.end();
-        silentStreams = 0;
+        silentStreams = moves = 0;
         backoff.reset();
         if (left < Infinity) left -= countRecords(batches, next);
         next = batchEndOffset(last);
@@ -141,7 +147,7 @@ export async function* readBatches(
     } catch (caught) {
       silence.end();
       if (caught === SERVER_NOT_READY) {
-        silentStreams += 1;
+        moves += 1;
         continue;
       }
       const error = connection.errorOf(caught, range.signal);

@@ -9,12 +9,12 @@ import { Silence } from "./silence.ts";
 const RANGE = { log: "orders", follow: true, minOffset: undefined, signal: undefined };
 
 /** A stream that waits for offset 7, and a leader that has these offsets. */
-function waiting(t: TestContext, offsets: object, silentStreams = 0) {
+function waiting(t: TestContext, offsets: object, silentStreams = 0, moves = 0) {
   t.mock.timers.enable({ apis: ["setTimeout"] });
   const unary = t.mock.fn(() => Promise.resolve(offsets));
   const connection = { unary } as unknown as Connection;
   const told: number[] = [];
-  const options = { patienceMs: 1_000, silentStreams };
+  const options = { patienceMs: 1_000, silentStreams, moves };
   const silence = new Silence(connection, RANGE, options, (ms) => void told.push(ms));
   silence.begin(7);
   const pass = async (...steps: readonly number[]): Promise<void> => {
@@ -53,4 +53,14 @@ test("a silent stream causes one call to the leader for each period of silence",
   await pass(1_000, 1_000);
   const routes = unary.mock.calls.map((call) => (call.arguments as { route?: string }[])[3]?.route);
   assert.deepEqual(routes, ["leader", "leader"]);
+});
+
+test("after any number of moves, a stream that has waited for ten seconds leaves an unready server", (t) => {
+  let nowMs = 0;
+  t.mock.method(performance, "now", () => nowMs);
+  const { silence } = waiting(t, { next: 7 }, 0, 40);
+  nowMs = limits.unreadyWaitMsMax - 1;
+  assert.equal(silence.mayLeave, false);
+  nowMs += 1;
+  assert.equal(silence.mayLeave, true);
 });

@@ -16,6 +16,8 @@ interface SilenceOptions {
   readonly patienceMs: number;
   /** The streams in a row that were left because of their silence. */
   readonly silentStreams: number;
+  /** The streams in a row that were left because their server was not ready. */
+  readonly moves: number;
 }
 
 /**
@@ -35,7 +37,7 @@ export class Silence {
   constructor(
     connection: Connection,
     range: WatchedRange,
-    { patienceMs, silentStreams }: SilenceOptions,
+    { patienceMs, silentStreams, moves }: SilenceOptions,
     onTooLong: (silentMs: number) => void,
   ) {
     this.#connection = connection;
@@ -44,7 +46,7 @@ export class Silence {
     // On a slow connection, one message can need longer than the first limit.
     const grownMs = Math.max(patienceMs, limits.followSilenceMsMin) * 2 ** silentStreams;
     this.#limitMs = range.follow ? Math.min(grownMs, limits.timerMsMax) : patienceMs;
-    this.#unreadyMs = limits.followSilenceMsMin * 2 ** silentStreams;
+    this.#unreadyMs = Math.min(limits.followSilenceMsMin * 2 ** moves, limits.unreadyWaitMsMax);
   }
 
   /** The reader waits for this offset from now on. */
