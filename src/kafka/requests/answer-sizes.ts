@@ -2,6 +2,7 @@
  * The memory of answers that can be much larger than their requests: their objects and their encoded
  * bytes. It is leased before the answer is built. Permissions are not checked, so the size can be too high.
  */
+import type { TopicState } from "../../base/index.ts";
 import { NO_TOPIC_ID } from "../../service/index.ts";
 import type { PartitionReader } from "../../service/index.ts";
 import type { RequestOf } from "../api.ts";
@@ -21,11 +22,14 @@ import type {
   METADATA,
   OFFSET_FETCH,
 } from "../messages/index.ts";
+import { statedFactors } from "../replicas.ts";
 import { TOPIC_CONFIGS } from "../topic-configs.ts";
 import { answerPartitions, checkElementCount, sumEach } from "./elements.ts";
 
 /** An object with a few numbers, its place in a list, and its encoding. */
 const ROW_BYTES = 160;
+/** A replica stands in two lists of a partition. */
+const REPLICA_BYTES = 8;
 /** A character of a text has at most three bytes of UTF-8. */
 const CHAR_BYTES = 3;
 /** Each setting of a topic is shown with its synonyms, which repeat the value. */
@@ -61,13 +65,17 @@ export function describeLogDirs(
 function allTopics(call: KafkaCall): Promise<number> {
   return sumEach(
     call.topics.listed.all,
-    ({ name, partitionCount }) =>
-      limits.kafkaElementBytes + name.length + ROW_BYTES * partitionCount,
+    (topic) => limits.kafkaElementBytes + topic.name.length + partitionBytes(topic),
   );
 }
 
 function partitionsOf(call: KafkaCall, name: string | undefined): number {
-  return name === undefined ? 0 : ROW_BYTES * (call.topics.named(name)?.partitionCount ?? 0);
+  const topic = name === undefined ? undefined : call.topics.named(name);
+  return topic === undefined ? 0 : partitionBytes(topic);
+}
+
+function partitionBytes({ partitionCount, settings }: TopicState): number {
+  return partitionCount * (ROW_BYTES + REPLICA_BYTES * Math.max(0, ...statedFactors(settings)));
 }
 
 export function describeConfigs({ resources }: RequestOf<typeof DESCRIBE_CONFIGS>): number {
