@@ -43,7 +43,7 @@ export interface TimeSearch {
 }
 
 /** The memory of a step: one read, and one small batch after decompression. */
-export const SEARCH_MEMORY_BYTES: number = limits.batchBytesMax + limits.smallInflatedBytesMax;
+const SEARCH_MEMORY_BYTES = limits.batchBytesMax + limits.smallInflatedBytesMax;
 
 // All servers of a process share these, as they share the meter.
 const budget = new SpanBudget();

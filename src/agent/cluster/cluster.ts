@@ -162,6 +162,7 @@ export class Cluster {
       onFailure,
       ports,
     });
+    let cluster: Cluster | undefined;
     try {
       const replica = await startReplica(data, {
         describe: () => status.describe(),
@@ -178,15 +179,11 @@ export class Cluster {
         random: ports.random,
         schedule: ports.schedule,
       });
-      const cluster = new Cluster(data, options, { replica, links, addresses });
-      cluster.#bootstrapper = await cluster
-        .#openBootstrapper(data.directory, options)
-        .catch((error: unknown) => {
-          cluster.readiness.close();
-          throw error;
-        });
+      cluster = new Cluster(data, options, { replica, links, addresses });
+      cluster.#bootstrapper = await cluster.#openBootstrapper(data.directory, options);
       return cluster;
     } catch (error) {
+      cluster?.readiness.close();
       await links.close();
       throw error;
     }
