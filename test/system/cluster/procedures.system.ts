@@ -153,8 +153,15 @@ test("the procedures of docs/operations.md work on five servers", async (t) => {
   });
 
   await section("Replace a server", async ({ next }) => {
+    const idsOfC = async (): Promise<number[]> => {
+      await using client = new ClusterClient(addresses("a", "b"), { tls: tls() });
+      const { members } = await client.ask("GetStatus", {});
+      return members.filter(({ name }) => name === "c").map(({ replicaId }) => replicaId);
+    };
+    const [lost] = await idsOfC();
     await next();
-    await ready("c");
+    // The cluster lists the old server as a voter until the new one has taken its place.
+    await until(async () => (await idsOfC()).every((id) => id !== lost), "a new replica id");
     await voters(...NAMES);
     assert.ok((await values("c")).length >= RECORDS);
   });
