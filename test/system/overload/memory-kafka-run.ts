@@ -101,6 +101,9 @@ class RegularClient implements AsyncDisposable {
 }
 
 async function startCluster(t: TestContext, count: number): Promise<ClusterProcesses> {
+  // Hooks run in their order, and the servers must end before their folder is deleted.
+  const running = new Set<ClusterProcesses>();
+  t.after(() => Promise.all([...running].map((each) => each[Symbol.asyncDispose]())));
   const cluster = await ClusterProcesses.start({
     folder: makeFolder(t),
     count,
@@ -108,7 +111,7 @@ async function startCluster(t: TestContext, count: number): Promise<ClusterProce
     flags: ["--kafka-group-delay", "0s"],
     env: { NODE_OPTIONS: `--max-old-space-size=${HEAP_MIB}` },
   });
-  t.after(() => cluster[Symbol.asyncDispose]());
+  running.add(cluster);
   await prepareLoads(async () => kafkaAddress(cluster, await cluster.leader()));
   return cluster;
 }
