@@ -1,0 +1,38 @@
+/**
+ * How a retention is written. Released versions gave 0 two meanings: flags and the options of `openLog`
+ * keep all records, and the settings of a topic delete all, as in Kafka. So each use of 0 gets a
+ * warning, and `unlimited` means the same in both.
+ */
+import type { TopicSettings } from "./topic.ts";
+
+/** Milliseconds or bytes. `Infinity` is the same as `"unlimited"`. */
+export type RetentionLimit = number | "unlimited";
+
+export const RETENTION_SETTINGS = ["retention.ms", "retention.bytes"] as const;
+
+export function isUnlimited(value: unknown): boolean {
+  if (typeof value !== "string") return value === Infinity;
+  return value.trim().toLowerCase() === "unlimited";
+}
+
+/** Writes `unlimited` as -1, which a leader of release 0.3.0 accepts too. */
+export function withNumericRetention(settings: TopicSettings): TopicSettings {
+  const names = RETENTION_SETTINGS.filter((name) => isUnlimited(settings[name]));
+  return { ...settings, ...Object.fromEntries(names.map((name) => [name, "-1"])) };
+}
+
+/** The names of the settings that keep no records. */
+export function zeroRetentions(settings: TopicSettings): string[] {
+  return RETENTION_SETTINGS.filter((name) => /^\s*[+-]?0+\s*$/.test(settings[name] ?? ""));
+}
+
+/** The warning for a setting of a topic that is 0. */
+export function zeroDeletesAll(setting: string, topic?: string): string {
+  const which = topic === undefined ? "the topic" : `the topic "${topic}"`;
+  return `${setting}=0 means that all records of ${which} are deleted, also new ones. For no limit, write unlimited`;
+}
+
+/** The warning for a flag, a variable or an option that is 0. */
+export function zeroKeepsAll(source: string): string {
+  return `${source}: 0 means no limit here, but as the retention of a topic in a client or over HTTP it deletes all records. Write unlimited`;
+}
