@@ -37,6 +37,8 @@ export interface Offsets {
 
 /** The offsets of one partition. The epoch is undefined for `default`. */
 export interface TopicOffsets extends Offsets {
+  /** As in `PartitionEnds`. */
+  readonly visibleEnd?: number | undefined;
   readonly topicEpoch?: number | undefined;
 }
 
@@ -100,7 +102,7 @@ function consistencyOf(linearizable: boolean): Consistency {
 }
 
 export function encodeGetOffsetsResponse(offsets: TopicOffsets, linearizable = false): Buffer {
-  const { lowest, next, atTimestamp, stable, topicEpoch = 0 } = offsets;
+  const { lowest, next, atTimestamp, stable, visibleEnd, topicEpoch = 0 } = offsets;
   return encode(GetOffsetsResponseSchema, {
     consistency: consistencyOf(linearizable),
     lowest: BigInt(lowest),
@@ -108,17 +110,20 @@ export function encodeGetOffsetsResponse(offsets: TopicOffsets, linearizable = f
     topicEpoch: BigInt(topicEpoch),
     ...(atTimestamp === undefined ? {} : { atTimestamp: BigInt(atTimestamp) }),
     ...(stable === undefined ? {} : { stable: BigInt(stable) }),
+    ...(visibleEnd === undefined ? {} : { visibleEnd: BigInt(visibleEnd) }),
   });
 }
 
 export function decodeGetOffsetsResponse(bytes: Uint8Array): TopicOffsets {
-  const { lowest, next, atTimestamp, stable, topicEpoch } = decode(GetOffsetsResponseSchema, bytes);
+  const message = decode(GetOffsetsResponseSchema, bytes);
+  const { lowest, next, atTimestamp, stable, visibleEnd, topicEpoch } = message;
   return {
     ...(topicEpoch === 0n ? {} : { topicEpoch: safe(topicEpoch, "topic_epoch") }),
     lowest: safe(lowest, "lowest"),
     next: safe(next, "next"),
     atTimestamp: atTimestamp === undefined ? undefined : safe(atTimestamp, "at_timestamp"),
     ...(stable === undefined ? {} : { stable: safe(stable, "stable") }),
+    ...(visibleEnd === undefined ? {} : { visibleEnd: safe(visibleEnd, "visible_end") }),
   };
 }
 

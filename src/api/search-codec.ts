@@ -9,6 +9,7 @@ import type {
   SearchPage,
   SearchRequest,
 } from "../base/index.ts";
+import { heldBackOfMessage, heldBackToMessage } from "./held-back-codec.ts";
 import * as limits from "./limits.ts";
 import { decode, encode, safe } from "./messages.ts";
 import { create, RecordSchema, SearchRequestSchema, SearchResponseSchema } from "./schemas.ts";
@@ -104,6 +105,7 @@ export function encodeSearchResponse(page: SearchPage): Buffer {
     searched: BigInt(page.searched),
     remaining: BigInt(page.remaining),
     deleted: BigInt(page.deleted),
+    ...(page.heldBack && { heldBack: heldBackToMessage(page.heldBack) }),
     stoppedBy: LIMITS.indexOf(page.stoppedBy) as 0 | 1 | 2 | 3,
     topicEpoch: BigInt(page.topicEpoch ?? 0),
   });
@@ -119,6 +121,7 @@ export function decodeSearchResponse(bytes: Uint8Array): SearchPage {
     searched: safe(page.searched, "searched"),
     remaining: safe(page.remaining, "remaining"),
     deleted: safe(page.deleted, "deleted"),
+    ...(page.heldBack && { heldBack: heldBackOfMessage(page.heldBack) }),
     stoppedBy: LIMITS[page.stoppedBy],
     topicEpoch: safe(page.topicEpoch, "topic_epoch") || undefined,
   };

@@ -1,9 +1,11 @@
 /** The codec of `log.v1.WorkResponse`. The bytes of records are views of the message. */
 import { ProglogError } from "../base/index.ts";
-import type { Lease, LeasedRecord, WorkRefusal, WorkResponse } from "../base/index.ts";
+import type { HeldRange, Lease, LeasedRecord, WorkRefusal, WorkResponse } from "../base/index.ts";
 import { messageOf } from "./error-details.ts";
+import { heldBackOfMessage, heldBackToMessage } from "./held-back-codec.ts";
 import { invalid } from "./json.ts";
 import * as limits from "./limits.ts";
+import { decode, encode } from "./messages.ts";
 import {
   lengthDelimitedSize,
   ProtoReader,
@@ -13,6 +15,7 @@ import {
 } from "./protobuf.ts";
 import { emptyRecord, measureRecord, readRecord, writeRecord } from "./record-codec.ts";
 import type { RecordSizes } from "./record-codec.ts";
+import { HeldBackSchema } from "./schemas.ts";
 import { isErrorCode } from "./status.ts";
 import { TOPIC_EPOCH_FIELD } from "./target-fields.ts";
 
@@ -26,13 +29,17 @@ export function encodeWorkResponse(response: WorkResponse): Buffer {
   const { lagRecords, topicEpoch = 0 } = response;
   const leases = response.leases.map(measureLease);
   const refused = response.refused.map(encodeRefusal);
+  const heldBack =
+    response.heldBack && encode(HeldBackSchema, heldBackToMessage(response.heldBack));
   let size = varintFieldSize(3, lagRecords) + varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch);
   for (const lease of leases) size += lengthDelimitedSize(1, lease.size);
   for (const refusal of refused) size += lengthDelimitedSize(2, refusal.length);
+  if (heldBack !== undefined) size += lengthDelimitedSize(4, heldBack.length);
   const writer = new ProtoWriter(size);
   for (const lease of leases) writeLease(writer, lease);
   for (const refusal of refused) writer.bytesField(2, refusal);
   writer.varintField(3, lagRecords);
+  if (heldBack !== undefined) writer.bytesField(4, heldBack);
   writer.varintField(TOPIC_EPOCH_FIELD, topicEpoch);
   return writer.finish();
 }
@@ -87,6 +94,7 @@ export function decodeWorkResponse(bytes: Uint8Array): WorkResponse {
   const leases: Lease[] = [];
   const refused: WorkRefusal[] = [];
   let lagRecords = 0;
+  let heldBack: HeldRange[] | undefined;
   let topicEpoch: number | undefined;
   const reader = new ProtoReader(bytes);
   while (reader.next()) {
@@ -98,11 +106,12 @@ export function decodeWorkResponse(bytes: Uint8Array): WorkResponse {
       checkRoom(refused, limits.workResultsMax, "refusals");
       refused.push(readRefusal(reader.message()));
     } else if (field === 3) lagRecords = reader.safeUint64("lag_records");
+    else if (field === 4) heldBack = heldBackOfMessage(decode(HeldBackSchema, reader.bytes()));
     else if (field === TOPIC_EPOCH_FIELD)
       topicEpoch = reader.safeUint64("topic_epoch") || undefined;
     else reader.skip();
   }
-  return { leases, refused, lagRecords, topicEpoch };
+  return { leases, refused, lagRecords, topicEpoch, ...(heldBack && { heldBack }) };
 }
 
 function checkRoom(list: readonly unknown[], max: number, what: string): void {

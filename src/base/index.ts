@@ -96,6 +96,7 @@ export * from "./records/search.ts";
 export { encodeTexts } from "./records/texts.ts";
 export * from "./records/transaction-requests.ts";
 export { ALL_PARTITIONS, partitionOfKey } from "./partitioner.ts";
+export * from "./held-back.ts";
 export * from "./printable.ts";
 export { located, readable, type ValueReader } from "./records/value.ts";
 export type * from "./server-status.ts";

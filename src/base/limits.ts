@@ -215,6 +215,8 @@ export const searchRequestBytesMax: number = 64 * KiB;
 export const searchRecordsMax = 1_000;
 /** The interval of requests of a search that waits for new records. */
 export const searchFollowIntervalMs = 200;
+/** The partitions that an incomplete read names. They must fit into a header of HTTP. */
+export const heldRangesMax: number = 32;
 
 /** The memory of a client's table, unless the program states another limit. */
 export const tableBytesMax: number = 256 * MiB;

@@ -6,7 +6,8 @@ import type {
   SearchPage,
   SearchRequest,
 } from "../base/index.ts";
-import type { Endpoint } from "./endpoint.ts";
+import { type Endpoint, warn } from "./endpoint.ts";
+import { heldBackIn } from "./offsets.ts";
 import { asObject, type Json, type ReadRecord, recordFromJson, unreadable } from "./record-json.ts";
 import { pause, Retries } from "./retries.ts";
 
@@ -36,7 +37,7 @@ export function search(
       }
     }
   };
-  return searchPages({ ask, pause: (ms) => pause(ms, signal) }, target, options);
+  return searchPages({ ask, warn, pause: (ms) => pause(ms, signal) }, target, options);
 }
 
 function requestToJson(request: SearchRequest): string {
@@ -65,6 +66,7 @@ function pageFromJson(json: Json, topic: string): SearchPage<FoundRecord> {
     searched: Number(json["searched"]),
     remaining,
     deleted: Number(json["deleted"]),
+    ...heldBackIn(json),
     stoppedBy: json["stopped_by"] as SearchLimit | undefined,
     topicEpoch: json["topic_epoch"] as number | undefined,
   };

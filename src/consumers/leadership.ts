@@ -6,7 +6,7 @@ import { ActiveGroups } from "./active-groups.ts";
 import type { Answer, Call } from "./call.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
-import { topicOf, workerLagOf } from "./progress.ts";
+import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
 import { Reporter } from "./reporter.ts";
 import { Rewriter } from "./rewriter.ts";
 import { Round } from "./round.ts";
@@ -159,7 +159,7 @@ export class Leadership {
     } finally {
       for (const { call } of round.answers) waiting.push(call);
     }
-    const lags = new Map<Group, number>();
+    const lags = new Map<Group, WorkerProgress>();
     for (const answer of round.answers) settles.push(this.#settleOf(answer, lags));
     const settle = (): void => {
       this.#unconfirmed.delete(waiting);
@@ -206,15 +206,18 @@ export class Leadership {
     if (this.#ended === undefined) this.#options.onFailure(error);
   }
 
-  #settleOf({ call, group, offered, repeated }: Answer, lags: Map<Group, number>): () => void {
-    let lagRecords = 0;
+  #settleOf(
+    { call, group, offered, repeated }: Answer,
+    lags: Map<Group, WorkerProgress>,
+  ): () => void {
+    let progress: WorkerProgress = { lagRecords: 0 };
     if (group !== undefined) {
-      lagRecords = lags.get(group) ?? workerLagOf(this.#options.deps.topics, group);
-      lags.set(group, lagRecords);
+      progress = lags.get(group) ?? workerProgressOf(this.#options.deps.topics, group);
+      lags.set(group, progress);
     }
     const topicEpoch = topicEpochOf(call.topicId);
     const responseOf = (leases: readonly Lease[]): WorkResponse => {
-      return { leases, refused: call.refused, lagRecords, topicEpoch };
+      return { leases, refused: call.refused, topicEpoch, ...progress };
     };
     if (group === undefined || repeated === undefined) {
       return () => call.resolve(responseOf(offered.map((each) => leaseOf(each, each.records))));

@@ -1,4 +1,6 @@
 /** How far a group is, for its workers and for operators. The group's topic must exist. */
+import { heldRange, partitionEnds } from "../base/index.ts";
+import type { WorkResponse } from "../base/index.ts";
 import { DEAD_LETTERS, lowestOf } from "../dispatch/index.ts";
 import type { Group, Lane, Source } from "../dispatch/index.ts";
 import { findPartition } from "../service/index.ts";
@@ -14,11 +16,22 @@ import type { ActiveGroups } from "./active-groups.ts";
 import { deadTopicOf } from "./dead-letter.ts";
 import * as limits from "./limits.ts";
 
+export type WorkerProgress = Pick<WorkResponse, "lagRecords" | "heldBack">;
+
+export function workerProgressOf(topics: Topics, group: Group): WorkerProgress {
+  const lagRecords = workerLagOf(topics, group);
+  if (lagRecords > 0) return { lagRecords };
+  const held = partitionsOf(topics, group).flatMap((log, partition) =>
+    heldRange(partition, partitionEnds(log), group.partitions[partition]?.cursor ?? 0),
+  );
+  return { lagRecords, heldBack: held.slice(0, limits.heldRangesMax) };
+}
+
 /**
  * The lag for a worker, which ends at 0 unless it follows the topic. Before an open transaction, the
  * count can be too low, so the cursors must have got there.
  */
-export function workerLagOf(topics: Topics, group: Group): number {
+function workerLagOf(topics: Topics, group: Group): number {
   const isUnsure = ({ partition, stableOffset, highWatermark }: PartitionReader): boolean =>
     stableOffset < highWatermark && (group.partitions[partition]?.cursor ?? 0) < stableOffset;
   return lagOf(topics, group) || Number(partitionsOf(topics, group).some(isUnsure));

@@ -21,7 +21,13 @@ import {
   encodeSearchResponse,
 } from "../api/index.ts";
 import type { LogMethodName } from "../api/index.ts";
-import { ProglogError, readBatchHeader, topicEpochOf, withFields } from "../base/index.ts";
+import {
+  partitionEnds,
+  ProglogError,
+  readBatchHeader,
+  topicEpochOf,
+  withFields,
+} from "../base/index.ts";
 import type { Observer, ServersInfo, TargetedBatch } from "../base/index.ts";
 import {
   BATCHES,
@@ -270,7 +276,8 @@ export class LogService {
     const topicEpoch = topicEpochOf(log.topicId);
     const offsets =
       timestampMs === undefined ? offsetsOf(log) : await offsetsSince(log, timestampMs, signal());
-    return encodeGetOffsetsResponse(withFields(offsets, { topicEpoch }), linearizable);
+    const { visibleEnd } = partitionEnds(log);
+    return encodeGetOffsetsResponse(withFields(offsets, { topicEpoch, visibleEnd }), linearizable);
   }
 
   /**

@@ -6,6 +6,7 @@ import type { PartitionReader } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
+import { tellOfHeldBack } from "./held-back.ts";
 import * as limits from "./limits.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import type { Position } from "./position.ts";
@@ -76,6 +77,14 @@ export async function consumeTopic(
   }
   if (exchange.response.destroyed) return;
   exchange.throwIfRevoked();
+  if (!follow && start !== "end") {
+    const ranges = partitions.map((log, at) => ({
+      log,
+      from: offsets[at] as number,
+      to: endOf(log),
+    }));
+    tellOfHeldBack(context, exchange, ranges, maxRecords);
+  }
 
   const isHead = exchange.request.method === "HEAD";
   if (isHead || (!follow && !hasRecords())) {

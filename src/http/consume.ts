@@ -6,6 +6,7 @@ import { consumeTopic } from "./consume-topic.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
+import { tellOfHeldBack } from "./held-back.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
 import { LAST_OF_ALL, RecordStream, STREAM_TYPES } from "./stream.ts";
 import type { StreamKind } from "./record-formats.ts";
@@ -67,6 +68,9 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
   if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
   if (exchange.response.destroyed) return;
   exchange.throwIfRevoked();
+  if (!follow && !isFromEnd) {
+    tellOfHeldBack(context, exchange, [{ log, from: offset, to: endOffset }], left);
+  }
 
   if (method === "HEAD" || offset >= endOffset) {
     exchange.startStream(STREAM_TYPES[kind]);

@@ -1,6 +1,6 @@
 /** Routes for operators and clients: the servers, status, permissions, offsets, health and metrics. */
 import { asWholeNumber } from "../api/index.ts";
-import { ProglogError, topicEpochOf, withFields } from "../base/index.ts";
+import { partitionEnds, ProglogError, topicEpochOf, withFields } from "../base/index.ts";
 import { offsetsOf, offsetsSince, permissionsOf, serversFrom } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
@@ -56,14 +56,15 @@ export async function getOffsets(context: GatewayContext, exchange: Exchange): P
   const query = readQuery(exchange.search, ["timestamp_ms", ...TOPIC_PARAMETERS]);
   const timestamp = query.get("timestamp_ms");
   const jsonOf = async (log: PartitionReader): Promise<object> => {
-    if (timestamp === undefined) return offsetsOf(log);
+    const visibleEnd = (): number | undefined => partitionEnds(log).visibleEnd;
+    if (timestamp === undefined) return { ...offsetsOf(log), visible_end: visibleEnd() };
     const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
     const { lowest, next, stable, atTimestamp } = await offsetsSince(
       log,
       timestampMs,
       exchange.signal,
     );
-    return { lowest, next, stable, at_timestamp: atTimestamp ?? null };
+    return { lowest, next, stable, visible_end: visibleEnd(), at_timestamp: atTimestamp ?? null };
   };
   if (!namesAllPartitions(query)) {
     const { log } = await tailsIn(context, query, exchange);

@@ -27,7 +27,9 @@ const CORS_METHODS = "GET, HEAD, POST, OPTIONS";
 const CORS_REQUEST_HEADERS = "content-type, last-event-id, authorization, traceparent, tracestate";
 /** In answers about partition 0 of several that no request has named: the number of partitions. */
 export const PARTITIONS_HEADER = "proglog-partitions";
-const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}`;
+/** Ranges of the form `partition:from-to`, joined by commas. */
+export const HELD_BACK_HEADER = "proglog-held-back";
+const EXPOSED_HEADERS = `${NOT_APPENDED_HEADER}, ${PARTITIONS_HEADER}, ${HELD_BACK_HEADER}`;
 const PREFLIGHT_SECONDS = "600";
 
 /**

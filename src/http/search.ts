@@ -95,6 +95,7 @@ function pageToJson(page: SearchPage, topic: string): string {
     searched,
     remaining,
     deleted,
+    held_back: page.heldBack?.length ? page.heldBack : undefined,
     stopped_by: page.stoppedBy,
     topic_epoch: page.topicEpoch,
   });

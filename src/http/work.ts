@@ -201,10 +201,12 @@ function readOutput(json: unknown, place: string): WorkOutput {
   };
 }
 
-function responseToJson({ leases, refused, lagRecords, topicEpoch }: WorkResponse): string {
+function responseToJson(response: WorkResponse): string {
+  const { leases, refused, lagRecords, heldBack, topicEpoch } = response;
+  const held = heldBack?.length ? `,"held_back":${JSON.stringify(heldBack)}` : "";
   const lists = `"leases":[${leases.map(leaseToJson).join()}],"refused":[${refused.map(refusalToJson).join()}]`;
   const epoch = topicEpoch === undefined ? "" : `,"topic_epoch":${topicEpoch}`;
-  return `{${lists},"lag_records":${lagRecords}${epoch}}\n`;
+  return `{${lists},"lag_records":${lagRecords}${held}${epoch}}\n`;
 }
 
 function leaseToJson({ lease, topic, partition, attempt, records }: Lease): string {

@@ -379,6 +379,10 @@ export class ReplicaPartition {
     return this.#records.stableOffset;
   }
 
+  get visibleEnd(): number | undefined {
+    return this.#records.visibleEnd;
+  }
+
   get erasures(): number {
     return this.#deps.replica.erasures;
   }

@@ -150,6 +150,8 @@ export interface PartitionReader extends TopicPartition {
    * the high watermark.
    */
   readonly stableOffset: number;
+  /** The offset after the last record that is neither aborted nor in an open transaction. */
+  readonly visibleEnd?: number | undefined;
 
   /**
    * Whole batches of committed records from `offset` on: about `maxBytes`, but at least one batch.

@@ -206,8 +206,7 @@ function shownTo(
   const others = response.refused
     .filter(({ lease }) => !ended.has(lease))
     .map(({ lease, error }) => ({ lease, error: access?.shown(error) ?? error }));
-  const { leases, lagRecords, topicEpoch } = response;
-  return { leases, refused: [...denied, ...others], lagRecords, topicEpoch };
+  return { ...response, refused: [...denied, ...others] };
 }
 
 /**

@@ -7,6 +7,7 @@
  * for a time.
  */
 import type { ProglogError } from "../errors.ts";
+import type { HeldRange } from "../held-back.ts";
 import type { RecordInput } from "../records/append.ts";
 import type { RecordHeader } from "../records/batch.ts";
 
@@ -116,6 +117,8 @@ export interface WorkResponse {
   readonly refused: readonly WorkRefusal[];
   /** The unfinished records of the group. */
   readonly lagRecords: number;
+  /** Without a lag: what the group gets after the end of open transactions. 0.3.0 does not tell. */
+  readonly heldBack?: readonly HeldRange[] | undefined;
   /** Undefined for `default`. */
   readonly topicEpoch?: number | undefined;
 }

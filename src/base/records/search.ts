@@ -1,7 +1,9 @@
 /** Searches in records: what a server is asked, and the loop of both clients. */
 import { ProglogError } from "../errors.ts";
+import { type HeldRange, type IncompleteOptions, reportIncomplete } from "../held-back.ts";
 import { unknownOptions } from "../input/unknown-options.ts";
 import * as limits from "../limits.ts";
+import { DEFAULT_TOPIC } from "../topic.ts";
 import { utf8Length } from "../utf8.ts";
 import { withFields } from "../with-fields.ts";
 import type { DecodedRecord } from "./batch-read.ts";
@@ -73,6 +75,8 @@ export interface SearchPage<Found = FoundRecord> {
   readonly remaining: number;
   /** Offsets of the range whose records were deleted before the search reached them. */
   readonly deleted: number;
+  /** The parts of the requested range that lie behind an open transaction, and are not searched. */
+  readonly heldBack?: readonly HeldRange[];
   /** Undefined if nothing remains. */
   readonly stoppedBy: SearchLimit | undefined;
   readonly topicEpoch: number | undefined;
@@ -80,7 +84,7 @@ export interface SearchPage<Found = FoundRecord> {
 
 type Optional<T> = { readonly [Name in keyof T]?: T[Name] | undefined };
 
-export interface SearchOptions extends Optional<SearchQuery> {
+export interface SearchOptions extends Optional<SearchQuery>, IncompleteOptions {
   /** Continue with new records. Not with `to` or `newestFirst`. */
   readonly follow?: boolean | undefined;
   /** `stale`: search what one server has, without asking the leader. Default: `linearizable`. */
@@ -100,6 +104,7 @@ const OPTIONS: Readonly<Record<keyof SearchOptions, true>> = {
   follow: true,
   consistency: true,
   signal: true,
+  onIncomplete: true,
 };
 
 /** Fills in the defaults. Throws `INVALID_ARGUMENT`, also for values of a wrong type. */
@@ -151,10 +156,11 @@ function invalid(message: string): ProglogError {
   return new ProglogError("INVALID_ARGUMENT", message);
 }
 
-/** What a client provides to `searchPages`. Both end when the signal of the options is aborted. */
+/** What a client provides to `searchPages`. Its calls end when the signal of the options is aborted. */
 export interface SearchPorts<Found> {
   ask(request: SearchRequest): Promise<SearchPage<Found>>;
   pause(ms: number): Promise<void>;
+  readonly warn: (text: string) => void;
 }
 
 /** Asks for one page after the other. Nothing runs on the server between two pages. */
@@ -177,11 +183,22 @@ export async function* searchPages<Found>(
     topicEpoch: undefined,
     linearizable: consistency !== "stale",
   };
+  const report = (heldBack: readonly HeldRange[] = []): void =>
+    reportIncomplete(target.log || DEFAULT_TOPIC, heldBack, options, ports.warn);
+  let first: SearchPage<Found> | undefined;
   for (;;) {
     const page = await ports.ask(request).catch(explainOldServer);
+    // Later requests end where the first one did, so only its answer knows what is left out. From the
+    // end of the range, those records would have come first.
+    if (first === undefined && query.newestFirst) report(page.heldBack);
+    first ??= page;
     yield page;
     const limit = request.limit - page.records.length;
-    if (limit <= 0 || (page.remaining === 0 && !follow)) return;
+    if (limit <= 0) return;
+    if (page.remaining === 0 && !follow) {
+      if (!query.newestFirst) report(first.heldBack);
+      return;
+    }
     if (page.remaining === 0) await ports.pause(limits.searchFollowIntervalMs);
     const { from, topicEpoch } = page;
     const to = follow ? "end" : page.to;

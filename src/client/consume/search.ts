@@ -1,10 +1,12 @@
 import { decodeSearchResponse, encodeSearchRequest } from "../../api/index.ts";
-import { DEFAULT_TOPIC, readable, reading, searchPages, withFields } from "../../base/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, readable, reading, searchPages } from "../../base/index.ts";
 import type { FoundFacts, SearchOptions, SearchPage, SearchRequest } from "../../base/index.ts";
 import { unlessAborted } from "../abort.ts";
 import type { Calls } from "../calls.ts";
 import * as limits from "../limits.ts";
 import { retrying } from "../retry.ts";
+import { warn } from "../warnings.ts";
+import { heldByOldServer } from "./held-by-old-server.ts";
 import type { ReadRecord } from "./read-record.ts";
 
 /** A record that a search has found. */
@@ -29,12 +31,21 @@ export function search(
       () => connection.unary("Search", request, decodeSearchResponse, { signal, timeoutMs }),
     );
   };
+  const heldBehind = async ({ end }: SearchPage, { from, to }: SearchRequest) => {
+    if (follow || from === "end" || to !== "end") return [];
+    const held = await heldByOldServer(calls.connection, topic, signal);
+    return held.filter(({ partition, to: last }) => {
+      if (target.partition === ALL_PARTITIONS) return (end[partition] ?? 0) < last;
+      return partition === (target.partition ?? 0) && (end[0] ?? 0) < last;
+    });
+  };
   const ask = async (request: SearchRequest): Promise<SearchPage<FoundRecord>> => {
     const page = await reading(() => call(encodeSearchRequest(request)));
     const records = page.records.map((record) => readable({ topic, ...record }));
-    return withFields(page, { records });
+    const { heldBack = await heldBehind(page, request), ...rest } = page;
+    return { ...rest, records, ...(heldBack.length > 0 && { heldBack }) };
   };
-  return searchPages({ ask, pause: (ms) => pause(ms, signal) }, target, options);
+  return searchPages({ ask, warn, pause: (ms) => pause(ms, signal) }, target, options);
 }
 
 async function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {

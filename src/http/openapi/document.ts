@@ -252,6 +252,10 @@ const offsets = {
   properties: {
     lowest: { description: "The lowest offset that can be read.", ...WHOLE },
     next: { description: "One past the highest committed offset.", ...WHOLE },
+    visible_end: {
+      description: "With `stable`: the offset after the last committed record.",
+      ...ref("Offset"),
+    },
     stable: {
       description: "Where reads wait for an open transaction; absent if there is none.",
       ...WHOLE,

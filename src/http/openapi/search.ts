@@ -71,6 +71,7 @@ export const SEARCH_SCHEMAS: Json = {
       searched: { description: "The number of offsets that this answer covers.", ...WHOLE },
       remaining: { description: "The number of offsets that are not searched yet.", ...WHOLE },
       deleted: { description: "Offsets of the range whose records were deleted.", ...WHOLE },
+      held_back: ref("HeldBack"),
       stopped_by: {
         enum: ["answer", "bytes", "time"],
         description: "The limit at which the server has stopped. Absent if nothing remains.",

@@ -24,6 +24,12 @@ const transaction = complete({
 });
 
 export const TRANSACTION_SCHEMAS: Json = {
+  HeldBack: {
+    description:
+      "Offsets with committed records behind an open transaction, in at most 32 partitions.",
+    type: "array",
+    items: complete({ partition: WHOLE, from: WHOLE, to: WHOLE }),
+  },
   Transactions: complete({
     transactions: { description: "The oldest first.", type: "array", items: transaction },
     total: { description: "Including those beyond the limit.", ...WHOLE },

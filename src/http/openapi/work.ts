@@ -148,6 +148,7 @@ const response = {
       },
     },
     lag_records: { description: "The unfinished records of the group.", ...WHOLE },
+    held_back: ref("HeldBack"),
     topic_epoch: { description: "Absent for `default`.", ...WHOLE },
   },
 };

@@ -77,6 +77,10 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     return Math.max(this.#state.stableOffset, this.lowestOffset);
   }
 
+  get visibleEnd(): number {
+    return this.#state.visibleEnd;
+  }
+
   readCached(offset: number, options: ReadBatchesOptions): Uint8Array[] | undefined {
     const { table } = this.#topics;
     // A partition that is not committed yet has no removed records.

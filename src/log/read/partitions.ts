@@ -53,6 +53,8 @@ export interface PartitionRecords extends PartitionReads, PartitionId {
   readonly highWatermark: number;
   /** Where the oldest open transaction begins, but at least the lowest offset; else the high watermark. */
   readonly stableOffset: number;
+  /** The offset after the last record that is neither aborted nor in an open transaction. */
+  readonly visibleEnd?: number;
   /** Calls back after each commit that changes the partition. Returns a function that ends this. */
   onCommit(listener: () => void): () => void;
 }

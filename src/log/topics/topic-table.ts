@@ -71,6 +71,11 @@ export class Partition implements PartitionId {
     return first === undefined ? this.nextOffset : Math.max(first, this.lowestOffset);
   }
 
+  /** The offset after the last record that is neither aborted nor in an open transaction. */
+  get visibleEnd(): number {
+    return this.topic.transactions.countsOf(this)?.visibleEnd ?? this.nextOffset;
+  }
+
   /** When the last batch was appended, in ms since 1970, rounded up to seconds; 0: never. */
   get lastAppendedAt(): number {
     const { rows, place } = this.topic;

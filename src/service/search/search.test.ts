@@ -64,6 +64,7 @@ class Topic extends MemoryCommitLog {
     const pages: SearchPage[] = [];
     const ports = {
       ask: (request: SearchOptions) => this.page({ ...request, limit }),
+      warn: (text: string) => assert.fail(text),
       pause: () => Promise.resolve(),
     };
     for await (const page of searchPages(ports, { log: "t", partition: "all" }, options)) {

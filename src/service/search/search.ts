@@ -3,8 +3,16 @@
  * page, within limits of bytes and time, and with the range that remains. The server keeps no state
  * between pages, so any server can continue. A search ends at the stable offset, and never waits.
  */
-import { ALL_PARTITIONS, offsetOutOfRange, ProglogError, topicEpochOf } from "../../base/index.ts";
-import type { SearchBound, SearchPage, SearchRequest } from "../../base/index.ts";
+import {
+  ALL_PARTITIONS,
+  heldRange,
+  offsetOutOfRange,
+  partitionEnds,
+  ProglogError,
+  topicEpochOf,
+  withFields,
+} from "../../base/index.ts";
+import type { HeldRange, SearchBound, SearchPage, SearchRequest } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import type { Holding } from "../memory/meter.ts";
 import type { Tails } from "../tails/tails.ts";
@@ -45,9 +53,15 @@ export async function searchRecords(
     holding?.hold(SCAN_MEMORY_BYTES);
     try {
       const lanes: Lane[] = [];
-      for (const log of partitions) lanes.push(await laneOf(log, lanes.length, request, signal));
+      const held: HeldRange[] = [];
+      for (const log of partitions) {
+        const [lane, heldBack] = await laneOf(log, lanes.length, request, signal);
+        lanes.push(lane);
+        held.push(...heldBack);
+      }
       const { clock, large } = tails;
-      return await pageOf(new Scan({ clock, large, signal, holding }, request, lanes), lanes);
+      const page = await pageOf(new Scan({ clock, large, signal, holding }, request, lanes), lanes);
+      return withFields(page, { heldBack: held.slice(0, limits.heldRangesMax) });
     } finally {
       holding?.hold(-SCAN_MEMORY_BYTES);
     }
@@ -92,12 +106,13 @@ async function partitionsOf(
   return [(await tailsOf(tails, target, undefined, () => signal)).log];
 }
 
+/** The part of the requested range that can be searched, and the part behind an open transaction. */
 async function laneOf(
   log: PartitionReader,
   at: number,
   request: SearchRequest,
   signal: AbortSignal,
-): Promise<Lane> {
+): Promise<[Lane, HeldRange[]]> {
   const resolve = async (bound: SearchBound): Promise<number> => {
     if (bound === "end") return log.stableOffset;
     if (!(bound instanceof Date)) return offsetIn(bound, at) ?? log.lowestOffset;
@@ -106,8 +121,12 @@ async function laneOf(
   };
   const from = await resolve(request.from);
   if (from > log.highWatermark) throw inPartition(offsetOutOfRange(from, log), log.partition);
-  const to = Math.min(await resolve(request.to), log.stableOffset);
-  return new Lane(log, from, Math.max(from, to), request.newestFirst);
+  const asked = request.to === "end" ? Infinity : await resolve(request.to);
+  const to = Math.max(from, Math.min(asked, log.stableOffset));
+  // A search from the end asks for no record that exists.
+  const isShort = to < asked && request.from !== "end";
+  const held = isShort ? heldRange(log.partition, partitionEnds(log), to) : [];
+  return [new Lane(log, from, to, request.newestFirst), held];
 }
 
 /** The offset that a bound names for the searched partition with this index. */

@@ -1,0 +1,81 @@
+/** Committed records behind an open transaction, and how a read that ends before them says so. */
+import * as limits from "./limits.ts";
+
+/** Offsets of a partition that a read has left out. Some of them have committed records. */
+export interface HeldRange {
+  readonly partition: number;
+  readonly from: number;
+  /** The offset after the last committed record. */
+  readonly to: number;
+}
+
+export interface IncompleteRead {
+  readonly topic: string;
+  /** At most the first 32 partitions. */
+  readonly heldBack: readonly HeldRange[];
+  /** The text of the warning. */
+  readonly message: string;
+}
+
+export interface IncompleteOptions {
+  /**
+   * Called if the read ends without committed records that lie behind an open transaction. Throw to
+   * let the read fail. Default: a warning.
+   */
+  readonly onIncomplete?: ((read: IncompleteRead) => void) | undefined;
+}
+
+/** The ends of a partition, as a client learns them. */
+export interface PartitionEnds {
+  readonly next: number;
+  readonly stable?: number | undefined;
+  /**
+   * The offset after the last record that is neither aborted nor in an open transaction. Servers of
+   * 0.3.0 do not send it, so every offset up to `next` may have such a record.
+   */
+  readonly visibleEnd?: number | undefined;
+}
+
+/**
+ * What a read lacks that has ended at `position`, or at the stable offset if that is higher: one range
+ * or none.
+ */
+export function heldRange(partition: number, ends: PartitionEnds, position: number): HeldRange[] {
+  const { next, stable = next, visibleEnd: to = next } = ends;
+  const from = Math.max(stable, position);
+  return from < to ? [{ partition, from, to }] : [];
+}
+
+/** The ends of a partition in a server or in an embedded log. */
+export interface StoredEnds {
+  readonly highWatermark: number;
+  readonly stableOffset: number;
+  /** As in `PartitionEnds`. `default` has no transactions, and needs none. */
+  readonly visibleEnd?: number | undefined;
+}
+
+export function partitionEnds(stored: StoredEnds): PartitionEnds {
+  const { highWatermark: next, stableOffset: stable } = stored;
+  return stable < next ? { next, stable, visibleEnd: stored.visibleEnd } : { next };
+}
+
+/** For a read whose caller knows where it ends, or reads again. */
+export const MAY_BE_INCOMPLETE: IncompleteOptions = { onIncomplete: () => undefined };
+
+/** Every incomplete read is reported, because an earlier warning says nothing about this one. */
+export function reportIncomplete(
+  topic: string,
+  ranges: readonly HeldRange[],
+  { onIncomplete }: IncompleteOptions,
+  warn: (text: string) => void,
+): void {
+  const [first] = ranges;
+  if (first === undefined) return;
+  const others = ranges.length > 1 ? ", and in other partitions" : "";
+  const message =
+    `"${topic}" has an open transaction, so this read is incomplete: it lacks committed records ` +
+    `from offset ${first.from} of partition ${first.partition} on${others}. ` +
+    `Read again when the transaction has ended; proglog topic describe ${topic} shows it`;
+  if (onIncomplete === undefined) warn(message);
+  else onIncomplete({ topic, heldBack: ranges.slice(0, limits.heldRangesMax), message });
+}
