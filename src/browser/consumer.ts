@@ -15,6 +15,7 @@ import {
 } from "../base/index.ts";
 import { type Endpoint, warn } from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
+import { heldBackIn } from "./offsets.ts";
 import { asObject, type Json, recordFromJson, recordToJson, unreadable } from "./record-json.ts";
 
 /** The names of JSON fields. With them, the largest call fits into the body of a request. */
@@ -89,6 +90,7 @@ function responseFromJson(json: Json): WorkResponse {
       error: errorOfBody(each),
     })),
     lagRecords: Number(lagRecords),
+    ...heldBackIn(json),
     topicEpoch: typeof topicEpoch === "number" ? topicEpoch : undefined,
   };
 }

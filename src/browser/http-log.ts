@@ -8,9 +8,12 @@ import {
   type ConsumerOptions,
   DEFAULT_TOPIC,
   endByError,
+  heldRange,
   limits,
   offsetOutOfRange,
+  type PartitionEnds,
   ProglogError,
+  reportIncomplete,
   unknownOptions,
 } from "../base/index.ts";
 import type {
@@ -38,10 +41,11 @@ import {
   Endpoint,
   type OwnEnd,
   type SignalOptions,
+  warn,
 } from "./endpoint.ts";
 import * as groups from "./group-admin.ts";
 import { errorOfBody } from "./http-error.ts";
-import { type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
+import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
 import {
   asObject,
   type HttpRecordInput,
@@ -116,6 +120,8 @@ interface Range {
   readonly start: number;
   readonly logEnd: number;
   readonly topicEpoch: number;
+  /** Absent if the read leaves out nothing that it was asked for. */
+  readonly ends?: PartitionEnds;
 }
 
 const DEFAULT_URL = "http://127.0.0.1:8080";
@@ -339,8 +345,23 @@ export class HttpLog {
   }
 
   async *#read(options: RecordsOptions): AsyncGenerator<ReadRecord, void, undefined> {
-    const { follow = false, signal, limit = Infinity } = options;
     const range = await this.#resolve(options);
+    let left = options.limit ?? Infinity;
+    for await (const record of this.#recordsIn(range, options)) {
+      left -= 1;
+      yield record;
+    }
+    if (range.ends === undefined || left <= 0 || options.signal?.aborted === true) return;
+    const { topic, partition } = this.#partition;
+    const heldBack = heldRange(partition, range.ends, Math.max(range.start, range.logEnd));
+    reportIncomplete(topic, heldBack, options, warn);
+  }
+
+  async *#recordsIn(
+    range: Range,
+    options: RecordsOptions,
+  ): AsyncGenerator<ReadRecord, void, undefined> {
+    const { follow = false, signal, limit = Infinity } = options;
     const logEnd = follow ? Infinity : range.logEnd;
     let left = limit;
     const retries = new Retries(
@@ -411,12 +432,21 @@ export class HttpLog {
     }));
   }
 
-  #offsets({ timestampMs, signal }: OffsetsOptions): Promise<Offsets & Pick<OwnEnd, "topicEpoch">> {
+  #offsets({
+    timestampMs,
+    signal,
+  }: OffsetsOptions): Promise<
+    Offsets & Pick<OwnEnd, "topicEpoch"> & { readonly ends: PartitionEnds }
+  > {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
     const path = withQuery("/v1/offsets", `${this.#topic}${time}${this.#epochMin}`);
     return this.#endpoint.get(path, signal, async (response) => {
       const json = await bodyOf(response);
-      return { ...offsetsFromJson(json), topicEpoch: Number(json["topic_epoch"] ?? 0) };
+      return {
+        ...offsetsFromJson(json),
+        ends: endsFromJson(json),
+        topicEpoch: Number(json["topic_epoch"] ?? 0),
+      };
     });
   }
 
@@ -473,16 +503,16 @@ export class HttpLog {
       return { start: from, logEnd: Infinity, topicEpoch: 0 };
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
     const offsets = await this.#offsets({ timestampMs, signal });
-    const { lowest, next, stable = next, atTimestamp, topicEpoch } = offsets;
+    const { lowest, next, stable = next, atTimestamp, topicEpoch, ends } = offsets;
     if (typeof from === "number" && follow) return { start: from, logEnd: Infinity, topicEpoch };
     const own = this.#ownEnd;
     const ownNext = own?.topicEpoch === topicEpoch ? own.next : 0;
     let logEnd = Math.max(stable, ownNext, minOffset + 1);
-    if (from === "start") return { start: lowest, logEnd, topicEpoch };
+    if (from === "start") return { start: lowest, logEnd, topicEpoch, ends };
     if (from === "end") return { start: logEnd, logEnd, topicEpoch };
     // If the server has no record since then, the first record that it lacks may be the one.
-    if (from instanceof Date) return { start: atTimestamp ?? next, logEnd, topicEpoch };
-    if (from <= next) return { start: from, logEnd, topicEpoch };
+    if (from instanceof Date) return { start: atTimestamp ?? next, logEnd, topicEpoch, ends };
+    if (from <= next) return { start: from, logEnd, topicEpoch, ends };
     if (from > logEnd)
       logEnd = Math.max(logEnd, await endByError((offset) => this.read(offset, { signal })));
     if (from > logEnd)

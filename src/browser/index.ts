@@ -51,6 +51,8 @@ export {
   type GroupPosition,
   type GroupSummary,
   type GroupTopic,
+  type HeldRange,
+  type IncompleteRead,
   type ListedTransaction,
   type MemberStatus,
   type OpenTransactions,

@@ -1,7 +1,7 @@
-import { closable, type ClosableStream, readError } from "../base/index.ts";
+import { closable, type ClosableStream, type IncompleteOptions, readError } from "../base/index.ts";
 import type { SignalOptions } from "./endpoint.ts";
 
-export interface StreamOptions extends SignalOptions {
+export interface StreamOptions extends SignalOptions, IncompleteOptions {
   /**
    * Continue with new records. Default: end at the record that is the last one at the time of the
    * call, or before an open transaction. The read waits for that transaction only if the page has

@@ -5,9 +5,12 @@ import {
   type ConsumerOptions,
   type DecodingTableOptions,
   DEFAULT_TOPIC,
+  heldRange,
   limits,
   openTable,
+  type PartitionEnds,
   ProglogError,
+  reportIncomplete,
   type SearchOptions,
   systemClock,
   type Table,
@@ -18,7 +21,7 @@ import {
 } from "../base/index.ts";
 import { openConsumer } from "./consumer.ts";
 import { bodyOf, type Endpoint, type SignalOptions, warn } from "./endpoint.ts";
-import { type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
+import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
 import {
   asObject,
   type HttpRecordInput,
@@ -169,7 +172,7 @@ export class WholeTopic {
     demands: Demands = {},
   ): AsyncGenerator<ReadRecord, void, undefined> {
     const { follow = false, signal, limit = Infinity } = options;
-    const epoch = await this.#resolve(options, position, demands);
+    const { epoch, ends } = await this.#resolve(options, position, demands);
     const retries = new Retries(
       follow ? limits.followRetryAttemptsMax : this.#endpoint.attemptsMax,
     );
@@ -201,7 +204,8 @@ export class WholeTopic {
           retries.reset();
           yield record;
         }
-        if (lastId === LAST_OF_ALL || left <= 0) return;
+        if (left <= 0) return;
+        if (lastId === LAST_OF_ALL) break;
         throw new ProglogError("UNAVAILABLE", "the server ended the stream");
       } catch (caught) {
         // As for one partition, a long-lived stream counts as progress.
@@ -209,17 +213,21 @@ export class WholeTopic {
         await retries.failed(this.#endpoint.errorOf(caught, signal), signal);
       }
     }
+    // A linearizable read has waited for the transactions, and one from the end lacks nothing.
+    if (mustBeFresh || limit <= 0 || options.from === "end") return;
+    const heldBack = ends.flatMap((each, at) => heldRange(at, each, position[at] ?? 0));
+    reportIncomplete(this.#name, heldBack, options, warn);
   }
 
   /**
-   * Fills `position` with the start. Returns the query parameter that excludes a later topic with the
+   * Fills `position` with the start. `epoch` is the query parameter that excludes a later topic with the
    * same name, whose offsets would mean other records.
    */
   async #resolve(
     { from = "start", signal }: TopicRecordsOptions,
     position: number[],
     demands: Demands,
-  ): Promise<string> {
+  ): Promise<{ readonly epoch: string; readonly ends: readonly PartitionEnds[] }> {
     const isList =
       Array.isArray(from) && from.every((one) => Number.isSafeInteger(one) && one >= 0);
     if (!isList && from !== "start" && from !== "end" && !(from instanceof Date)) {
@@ -227,13 +235,13 @@ export class WholeTopic {
       throw new ProglogError("INVALID_ARGUMENT", message);
     }
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
-    const { partitions, topicEpoch } = await this.#offsets({ timestampMs, signal }, demands);
+    const { partitions, ends, topicEpoch } = await this.#offsets({ timestampMs, signal }, demands);
     if (isList) position.push(...(from as readonly number[]));
     for (const { lowest, next, stable = next, atTimestamp } of partitions.slice(position.length)) {
       if (isList || from === "start") position.push(lowest);
       else position.push(from === "end" ? stable : (atTimestamp ?? next));
     }
-    return epochParameter(topicEpoch);
+    return { epoch: epochParameter(topicEpoch), ends };
   }
 
   #recordOf(json: unknown): ReadRecord {
@@ -247,7 +255,11 @@ export class WholeTopic {
   #offsets(
     { timestampMs, signal }: OffsetsOptions,
     { isLinearizable = false, topicEpoch: askedEpoch = 0 }: Demands = {},
-  ): Promise<{ readonly partitions: Offsets[]; readonly topicEpoch: number }> {
+  ): Promise<{
+    readonly partitions: Offsets[];
+    readonly ends: PartitionEnds[];
+    readonly topicEpoch: number;
+  }> {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
     // The server may be behind the page's own appends.
     const fresh =
@@ -260,6 +272,7 @@ export class WholeTopic {
         if (!Array.isArray(partitions)) throw unreadable();
         return {
           partitions: partitions.map((each: unknown) => offsetsFromJson(asObject(each))),
+          ends: partitions.map((each: unknown) => endsFromJson(asObject(each))),
           topicEpoch: Number(topicEpoch),
         };
       },

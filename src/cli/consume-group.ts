@@ -1,6 +1,7 @@
 import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../base/index.ts";
 import type { ConsumerOrder, ConsumerStart, Position, WholeTopic } from "../client/index.ts";
 import { addressOf, type ClientOptions, connectTo } from "./client-options.ts";
+import { notice } from "./output/notice.ts";
 import { printerOf, type RecordFormat } from "./output/record-printer.ts";
 import type { Context } from "./run.ts";
 
@@ -20,7 +21,7 @@ export async function consumeGroup(
   options: GroupChoice,
   format: RecordFormat,
 ): Promise<undefined> {
-  const { signal, out, terminal } = context;
+  const { signal, out } = context;
   const { topic = DEFAULT_TOPIC, order, follow = false, limit = Infinity } = options;
   const print = printerOf(out, format, options.keySeparator, topic);
   context.endWithReader();
@@ -32,14 +33,14 @@ export async function consumeGroup(
     order,
     follow,
     closeSignal: signal,
+    onIncomplete: ({ message }) => notice(context, message),
     onError: (caught, record) => {
       const error = ProglogError.from(caught);
       // Without --follow, a script waits for the command, which must end if the servers are away.
       if (!follow && record === undefined && error.retryable) {
         failure ??= error.cause instanceof ProglogError ? error.cause : error;
         void consumer.close({ timeoutMs: 0 });
-      } else if (context.json) terminal.json({ warning: error.message });
-      else terminal.warn(error.message);
+      } else notice(context, error.message);
     },
   });
   if (limit === 0) return undefined;

@@ -46,13 +46,11 @@ async function runsIn(
     for (const batch of batches) {
       const { baseOffset, recordCount } = readBatchHeader(batch);
       if (baseOffset >= to) return runs;
-      if (recordCount === 0) continue;
-      if (!batchHasGaps(batch)) {
-        add(baseOffset, batchEndOffset(batch));
-        continue;
-      }
-      const cursor = await openBatch(batch);
-      while (cursor.next()) add(cursor.offset, cursor.offset + 1);
+      if (recordCount > 0 && batchHasGaps(batch)) {
+        const cursor = await openBatch(batch);
+        while (cursor.next()) add(cursor.offset, cursor.offset + 1);
+      } else if (recordCount > 0) add(baseOffset, batchEndOffset(batch));
+      if (batchEndOffset(batch) >= to) return runs;
     }
   }
   return runs;

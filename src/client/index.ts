@@ -67,6 +67,8 @@ export type {
   GroupPosition,
   GroupSummary,
   GroupTopic,
+  HeldRange,
+  IncompleteRead,
   PartitionCompaction,
   PartitionInfo,
   ProducerRecord,

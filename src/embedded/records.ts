@@ -3,19 +3,22 @@ import {
   assert,
   batchEndOffset,
   DEFAULT_TARGET,
+  heldRange,
   isCompressed,
   offsetOutOfRange,
+  partitionEnds,
   ProglogError,
+  reportIncomplete,
 } from "../base/index.ts";
-import type { ProducerRecord, TopicPartition } from "../base/index.ts";
+import type { IncompleteOptions, ProducerRecord, TopicPartition } from "../base/index.ts";
 import { cursorIn, openBatch } from "../compression/index.ts";
 import type { PartitionReads, ReadBatchesOptions } from "../log/index.ts";
 import * as limits from "./limits.ts";
 import { type EmbeddedRecord, plainRecord, sharedRecord } from "./read-record.ts";
-import { warnings } from "./warnings.ts";
+import { warn, warnings } from "./warnings.ts";
 import type { EmbeddedWriter } from "./writer.ts";
 
-export interface BatchesOptions {
+export interface BatchesOptions extends IncompleteOptions {
   /** An offset, or a time as a `Date`. Default: the start of the log. */
   readonly from?: number | Date;
   /** The approximate size of one read. */
@@ -27,6 +30,7 @@ const BATCHES_OPTIONS: Readonly<Record<keyof BatchesOptions, true>> = {
   from: true,
   maxBytes: true,
   signal: true,
+  onIncomplete: true,
 };
 
 /** The first records of a loop are plain objects, for strict comparisons in tests. */
@@ -38,6 +42,8 @@ export interface DurableRecords extends PartitionReads {
   readonly highWatermark: number;
   /** Reads end here. It is lower if a server has left a transaction open. */
   readonly stableOffset: number;
+  /** As in `PartitionEnds`. */
+  readonly visibleEnd?: number;
 }
 
 /** The records of a topic, or of `default`, in a log opened by `openLog`. */
@@ -111,10 +117,12 @@ export abstract class EmbeddedRecords {
     warnings.ofOptions("reading with openLog", options, BATCHES_OPTIONS);
     const { maxBytes = limits.readChunkBytes, signal } = options;
     const found = this.#find();
+    const ends = partitionEnds(found);
     const limitOffset = found.stableOffset;
     const pageFrom = (offset: number): Promise<Uint8Array[]> | undefined =>
       offset < limitOffset ? this.#read(found, offset, { maxBytes, limitOffset }) : undefined;
-    let page = pageFrom(await this.#offsetOf(found, options.from));
+    const from = await this.#offsetOf(found, options.from);
+    let page = pageFrom(from);
     try {
       while (page !== undefined) {
         signal?.throwIfAborted();
@@ -128,6 +136,7 @@ export abstract class EmbeddedRecords {
       // If the caller stops early, wait for the pending read.
       await page?.catch(() => undefined);
     }
+    reportIncomplete(this.#of.topic, heldRange(this.#of.partition, ends, from), options, warn);
   }
 
   /** Returns records from an offset or a time up to the current end. */

@@ -1,7 +1,7 @@
 import { Warnings } from "../base/index.ts";
 
-const emit = (text: string): void => process.emitWarning(text, "ProglogWarning");
+export const warn = (text: string): void => process.emitWarning(text, "ProglogWarning");
 
-export const warnings: Warnings = new Warnings(emit);
+export const warnings: Warnings = new Warnings(warn);
 /** Apart from the others, so that records with ever new fields do not use up their limit. */
-export const fieldWarnings: Warnings = new Warnings(emit);
+export const fieldWarnings: Warnings = new Warnings(warn);

@@ -1,4 +1,5 @@
 /** What programs see of a consumer, in Node and in a web page. */
+import type { IncompleteOptions } from "../held-back.ts";
 import type { ProducerRecord } from "../records/append.ts";
 import type { ValueReader } from "../records/value.ts";
 import type { ConsumerOrder, ConsumerStart, LeasedRecord } from "./work.ts";
@@ -6,7 +7,7 @@ import type { ConsumerOrder, ConsumerStart, LeasedRecord } from "./work.ts";
 /** `record` is set for an error of a handler, and not, for example, if no server can be reached. */
 export type ConsumerErrorListener = (error: unknown, record?: Delivery) => unknown;
 
-export interface ConsumerOptions {
+export interface ConsumerOptions extends IncompleteOptions {
   /** Where a new group begins. A list has one offset for each partition. Default: `start`. */
   readonly from?: ConsumerStart | undefined;
   /**
@@ -28,7 +29,7 @@ export interface ConsumerOptions {
    * a handler that awaits. From 1 s to 1 h; default: 30 s.
    */
   readonly leaseMs?: number | undefined;
-  /** False: close when the group has no unfinished records. Default: true. */
+  /** False: close when the group has no unfinished records before an open transaction. Default: true. */
   readonly follow?: boolean | undefined;
   /** Closes the consumer like `close()`. */
   readonly closeSignal?: AbortSignal | undefined;

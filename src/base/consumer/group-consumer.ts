@@ -1,4 +1,5 @@
 import type { ProglogError } from "../errors.ts";
+import { reportIncomplete } from "../held-back.ts";
 import { randomId } from "../random.ts";
 import * as limits from "../limits.ts";
 import { readError } from "../read-error.ts";
@@ -48,8 +49,8 @@ export class GroupConsumer implements Consumer {
 
   async run(handler: (record: Delivery) => unknown, options: RunOptions = {}): Promise<void> {
     checkRun(handler, options);
-    const failure = await this.#start("run", handler, options)?.ended;
-    if (failure !== undefined) throw readError(failure);
+    const started = this.#start("run", handler, options);
+    if (started !== undefined) await this.#outcomeOf(started);
   }
 
   async *[Symbol.asyncIterator](): AsyncGenerator<Delivery, void, undefined> {
@@ -79,8 +80,16 @@ export class GroupConsumer implements Consumer {
         await ended;
       }
     }
+    await this.#outcomeOf(started);
+  }
+
+  async #outcomeOf({ worker, ended }: Started): Promise<void> {
     const failure = await ended;
     if (failure !== undefined) throw readError(failure);
+    const heldBack = worker.heldBack ?? (await this.#ports.heldBack?.(this.#topic)) ?? [];
+    reportIncomplete(this.#topic, heldBack, this.#options, (text) =>
+      this.#ports.warn(`the consumer "${this.#group}": ${text}`),
+    );
   }
 
   async close(options: ConsumerCloseOptions = {}): Promise<void> {

@@ -16,6 +16,7 @@ const CONSUMER_OPTIONS: Readonly<Record<keyof ConsumerOptions, true>> = {
   follow: true,
   closeSignal: true,
   onError: true,
+  onIncomplete: true,
 };
 const BACKOFF_OPTIONS = { delayMsMin: true, delayMsMax: true } as const;
 const RUN_OPTIONS: Readonly<Record<keyof RunOptions, true>> = { concurrency: true, onError: true };
@@ -77,6 +78,7 @@ export function checkConsumer(group: string, options: ConsumerOptions): void {
     throw mustBe("closeSignal", "an AbortSignal, such as controller.signal", signal);
   }
   if (onError !== undefined) checkFunction("onError", onError);
+  if (options.onIncomplete !== undefined) checkFunction("onIncomplete", options.onIncomplete);
 }
 
 /** `partition` is the number that the program has passed to `topic()`, if any. */

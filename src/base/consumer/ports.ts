@@ -1,5 +1,6 @@
 /** What a worker needs from its client, or from the simulator. */
 import type { Clock } from "../clock.ts";
+import type { HeldRange } from "../held-back.ts";
 import { timerMsMax } from "../limits.ts";
 import type { Random } from "../random.ts";
 import type { ProducerRecord, RecordInput } from "../records/append.ts";
@@ -14,6 +15,8 @@ export interface WorkerPorts {
   /** Calls back after pending I/O. Default: a timer of 0 ms. */
   readonly nextTurn?: ((callback: () => void) => void) | undefined;
   warn(text: string): void;
+  /** Asked at the end of the topic if the server has not told what it holds back. */
+  readonly heldBack?: ((topic: string) => Promise<readonly HeldRange[]>) | undefined;
   /** Encodes the strings of an output. Throws `INVALID_ARGUMENT`. */
   inBytes(record: ProducerRecord): RecordInput;
   /** What the protocol adds to each output and each of its headers, beyond their size in a batch. */

@@ -1,5 +1,6 @@
 import { Deque } from "../deque.ts";
 import { isError, ProglogError } from "../errors.ts";
+import type { HeldRange } from "../held-back.ts";
 import * as limits from "../limits.ts";
 import { textPrefix } from "../printable.ts";
 import { isCalledWithin, named } from "./call-stack.ts";
@@ -28,6 +29,8 @@ export const LOOP_LEFT: unique symbol = Symbol("the loop was left");
 export class Worker {
   /** Resolves when no handler, call or timer is left, with the error that ended the worker. */
   readonly ended: Promise<ProglogError | undefined>;
+  /** What the group lacked when the worker closed itself at the end; undefined if the server did not tell. */
+  heldBack: readonly HeldRange[] | undefined = [];
   readonly #ports: WorkerPorts;
   readonly #options: WorkerOptions;
   readonly #problems: Problems;
@@ -124,7 +127,10 @@ export class Worker {
     // After a late answer, a deadline can come before the timer.
     const needsTimer = this.#cancelExtension === undefined || nowMs - sentMs > leaseMs / 2;
     if (needsTimer && this.#held.size > 0) this.#scheduleExtension();
-    if (!this.#options.follow && response.lagRecords === 0 && taken.length === 0) this.close();
+    if (!this.#options.follow && response.lagRecords === 0 && taken.length === 0) {
+      if (this.#state === "running") this.heldBack = response.heldBack;
+      this.close();
+    }
     this.#advance();
   }
 

@@ -210,8 +210,8 @@ async function consume(
           : matches(context, client, source, options, reading);
       const chosen = typeof partition === "number" ? partition : 0;
       const waits = consistency === "linearizable" && options.search === undefined;
-      const tell = (text: string): Promise<void> => noticeOfOpen(context, source.log, text);
-      const timer = waits ? setTimeout(() => void tell(WAITS), limits.heldNoticeMs) : undefined;
+      const tell = (): void => void noticeOfWait(context, source.log);
+      const timer = waits ? setTimeout(tell, limits.heldNoticeMs) : undefined;
       try {
         for await (const record of records) {
           print(record, record.partition ?? chosen);
@@ -220,7 +220,6 @@ async function consume(
       } finally {
         clearTimeout(timer);
       }
-      if (options.search !== undefined && !follow) await tell("the search has ended before it");
     } catch (error) {
       throw consistency === "stale" ? error : await explained(client, error, signal);
     }
@@ -289,7 +288,15 @@ async function* matches(
   reading: Reading,
 ): AsyncGenerator<LogRecord & { readonly partition: number }, void, undefined> {
   if (reading.limit === 0) return;
-  for await (const page of log.search({ ...reading, from, text, ignoreCase, fields })) {
+  const pages = log.search({
+    ...reading,
+    from,
+    text,
+    ignoreCase,
+    fields,
+    onIncomplete: ({ message }) => notice(context, message),
+  });
+  for await (const page of pages) {
     if (page.deleted > 0) {
       notice(context, `${page.deleted} records were deleted before the search reached them`);
     }
@@ -306,13 +313,12 @@ async function* matches(
   }
 }
 
-const WAITS = "waiting for its end. --stale prints only the records before it";
-
-async function noticeOfOpen(context: Context, log: Source["log"], result: string): Promise<void> {
+async function noticeOfWait(context: Context, log: Source["log"]): Promise<void> {
   if (log.name === DEFAULT_TOPIC) return;
   // The read reports errors of the server.
   const offsets = await log.offsets({ signal: context.signal }).catch(() => []);
   if ([offsets].flat().some(({ stable }) => stable !== undefined)) {
+    const result = "waiting for its end. --stale prints only the records before it";
     notice(context, `${log.name} has an open transaction: ${result}`);
   }
 }

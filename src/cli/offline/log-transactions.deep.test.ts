@@ -46,6 +46,16 @@ test("openLog reads committed records, and does not truncate a commit", async (t
   assert.deepEqual(await valuesOf(log), ["1", "2"]);
 });
 
+test("openLog reports committed records behind an open transaction", async (t) => {
+  await using log = await openLog(await makeLog(t), { freeBytesMin: 0, fsync: false });
+  const warn = t.mock.method(process, "emitWarning", () => undefined);
+  await valuesOf(log);
+  assert.equal(warn.mock.callCount(), 0);
+  await log.topic("a").append([{ value: "behind" }]);
+  assert.deepEqual(await valuesOf(log), ["1", "2"]);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /incomplete: .* from offset 5 /);
+});
+
 test("dump describes the entries of transactions, and verify counts the open ones", async (t) => {
   const dataDir = await makeLog(t);
   const { stdout } = await runCli(["log", "dump", dataDir, "--records"]);

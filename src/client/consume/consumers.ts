@@ -19,6 +19,7 @@ import { type Connection, decodeAnswer } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { warn } from "../warnings.ts";
 import { startHandlerSpan } from "./handler-span.ts";
+import { heldByOldServer } from "./held-by-old-server.ts";
 import { WorkStreams } from "./work-streams.ts";
 
 /** The consumers of a client. Their calls take no turns with its other calls. */
@@ -40,6 +41,7 @@ export class Consumers {
       random: systemRandom,
       nextTurn: (callback) => void setImmediate(callback),
       warn,
+      heldBack: (topic) => heldByOldServer(connection, topic),
       inBytes,
       started: (consumer) => this.#started(consumer),
       trace: startHandlerSpan,

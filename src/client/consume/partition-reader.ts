@@ -11,10 +11,16 @@ import {
 import {
   DEFAULT_TOPIC,
   endByError,
+  type HeldRange,
+  heldRange,
+  type IncompleteOptions,
   located,
   offsetOutOfRange,
+  type PartitionEnds,
   readable,
+  readBatchHeader,
   reading,
+  reportIncomplete,
   type TopicPartition,
   withFields,
 } from "../../base/index.ts";
@@ -22,8 +28,14 @@ import { checkOffset, checkRecords } from "../arguments.ts";
 import type { Calls, OwnEnd } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { OffsetsOptions, ReadOptions, RecordsOptions } from "../options.ts";
+import { warn } from "../warnings.ts";
 import { type BatchSource, type LastBatch, readBatches, type ReadRange } from "./read-batches.ts";
 import type { ReadRecord } from "./read-record.ts";
+
+/** A range, and the committed records that it leaves out. */
+export interface ResolvedRange extends ReadRange, IncompleteOptions {
+  readonly heldBack: readonly HeldRange[];
+}
 
 /** The calls that read one partition. `Topic` describes them. */
 export class PartitionReader implements TopicPartition {
@@ -80,22 +92,41 @@ export class PartitionReader implements TopicPartition {
     );
   }
 
-  batches(range: ReadRange, last?: LastBatch): BatchSource {
+  /** A whole read, which reports at its end what it has left out. */
+  batches(range: ResolvedRange): BatchSource {
+    const batches = this.part(range);
+    return range.heldBack.length === 0 ? batches : this.#reporting(batches, range);
+  }
+
+  async *#reporting(source: BatchSource, range: ResolvedRange): BatchSource {
+    let left = range.limit ?? Infinity;
+    for await (const batches of source) {
+      for (const batch of batches) {
+        const { baseOffset, recordCount } = readBatchHeader(batch);
+        left -= Math.max(0, recordCount - Math.max(0, range.from - baseOffset));
+      }
+      yield batches;
+    }
+    if (left > 0) reportIncomplete(this.topic, range.heldBack, range, warn);
+  }
+
+  /** A part of a read. */
+  part(range: ReadRange, last?: LastBatch): BatchSource {
     const { connection, timeoutMs, followRetry, retry } = this.#calls;
     return readBatches(connection, range, range.follow ? followRetry : retry, timeoutMs, last);
   }
 
   /** Converts a position to offsets. Calls the server only if necessary. */
-  async resolve(options: RecordsOptions): Promise<ReadRange> {
+  async resolve(options: RecordsOptions & IncompleteOptions): Promise<ResolvedRange> {
     checkRecords(options);
-    const { from = "start", follow = false } = options;
-    if (typeof from === "number" && follow) return this.#range(options, from, Infinity, undefined);
+    const { from = "start", follow = false, onIncomplete } = options;
+    if (typeof from === "number" && follow) {
+      return withFields(this.#range(options, from, Infinity, undefined), { heldBack: [] });
+    }
     const timestampMs = from instanceof Date ? from.getTime() : undefined;
-    const { lowest, next, stable, atTimestamp, topicEpoch } = await this.offsetsOfOneServer(
-      withFields(options, {
-        timestampMs,
-      }),
-    );
+    const offsets = await this.offsetsOfOneServer(withFields(options, { timestampMs }));
+    const { lowest, next, stable, atTimestamp, topicEpoch } = offsets;
+    let latest: PartitionEnds = offsets;
     // The server may not have the records yet that another server acknowledged to this client.
     const own = this.#ownEnd;
     const ownNext = own.topicEpoch === topicEpoch ? own.next : 0;
@@ -107,7 +138,7 @@ export class PartitionReader implements TopicPartition {
     const isShort = typeof from === "number" && from > logEnd;
     const isLinearizable = options.consistency === "linearizable";
     if (isShort || isLinearizable) {
-      const latest = await this.#linearizableEnd(options);
+      latest = await this.#linearizableEnd(options);
       logEnd = Math.max(logEnd, latest.next);
       readEnd = isLinearizable ? logEnd : Math.max(readEnd, latest.stable ?? latest.next);
     }
@@ -120,11 +151,15 @@ export class PartitionReader implements TopicPartition {
     if (start > logEnd || start < lowest) {
       throw offsetOutOfRange(start, { lowestOffset: lowest, highWatermark: logEnd });
     }
-    return this.#range(options, start, follow ? Infinity : readEnd, topicEpoch);
+    const range = this.#range(options, start, follow ? Infinity : readEnd, topicEpoch);
+    // A read from the end asks for no record that exists.
+    const position = from === "end" ? Infinity : Math.max(start, range.end);
+    const heldBack = heldRange(this.partition, latest, position);
+    return withFields(range, { heldBack, onIncomplete });
   }
 
   /** `next` is one past the last record that was acknowledged to any client before this call. */
-  async #linearizableEnd({ signal }: CallOptions): Promise<Pick<Offsets, "next" | "stable">> {
+  async #linearizableEnd({ signal }: CallOptions): Promise<PartitionEnds> {
     const request = encodeGetOffsetsRequest(
       withFields(this.#target, {
         timestampMs: undefined,

@@ -2,7 +2,9 @@ import { setTimeout as sleep } from "node:timers/promises";
 import {
   batchEndOffset,
   Deque,
+  type IncompleteOptions,
   ProglogError,
+  reportIncomplete,
   type TopicInfo,
   unknownPartition,
   withFields,
@@ -14,13 +16,14 @@ import * as limits from "../limits.ts";
 import type { TopicRecordsOptions } from "../options.ts";
 import { Backoff } from "../retry.ts";
 import { listTopic } from "../topics/partition-counts.ts";
-import { PartitionReader } from "./partition-reader.ts";
-import type { BatchSource, LastBatch, ReadRange } from "./read-batches.ts";
+import { warn } from "../warnings.ts";
+import { PartitionReader, type ResolvedRange } from "./partition-reader.ts";
+import type { BatchSource, LastBatch } from "./read-batches.ts";
 import type { Message, MessageSource, PartitionProgress } from "./record-stream.ts";
 
 interface Partition {
   readonly reader: PartitionReader;
-  readonly range: ReadRange;
+  readonly range: ResolvedRange;
   readonly progress: PartitionProgress;
   readonly last: LastBatch;
   /** The offset after the batches that have arrived. */
@@ -56,7 +59,7 @@ type Step = () => Message | undefined;
 export class TopicReader {
   readonly #calls: Calls;
   readonly #topic: string;
-  readonly #options: TopicRecordsOptions;
+  readonly #options: TopicRecordsOptions & IncompleteOptions;
   readonly #stop = new AbortController();
   readonly #partitions: Partition[] = [];
   readonly #waiting = new Deque<Partition>();
@@ -111,6 +114,8 @@ export class TopicReader {
         const message = this.#steps.shift()?.();
         if (message !== undefined) yield message;
       }
+      const heldBack = this.#partitions.flatMap(({ range }) => range.heldBack);
+      reportIncomplete(this.#topic, heldBack, this.#options, warn);
     } finally {
       forget();
       unwatch?.();
@@ -218,7 +223,7 @@ export class TopicReader {
       linearizable: false,
       bytesMax: Math.floor(limits.topicStreamsBytesMax / sharesCount),
     });
-    const turn = { partition, isFinite, batches: partition.reader.batches(range, partition.last) };
+    const turn = { partition, isFinite, batches: partition.reader.part(range, partition.last) };
     this.#turns.add(turn);
     if (isFinite) this.#finiteCount += 1;
     this.#receive(turn);

@@ -222,6 +222,7 @@ function StatusBar({
       `Showing a sample: ${plural(skipped, "record")} skipped since the last update`,
     !isLive && arrived > 0 && plural(arrived, "new record"),
     deleted > 0 && `${formatCount(deleted)} deleted by retention meanwhile`,
+    state.isHeldBack && "An open transaction holds back newer records",
   ].filter(Boolean);
   const mode = modeOf(state, { isSearching, isUp, isLive });
   // Figures that change all the time are not announced.

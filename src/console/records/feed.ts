@@ -1,4 +1,5 @@
 /** The records that the page shows, newest first, with the ranges between them that are not loaded. */
+import { MAY_BE_INCOMPLETE } from "../../base/index.ts";
 import { ProglogError } from "../../browser/index.ts";
 import type {
   FoundRecord,
@@ -38,6 +39,8 @@ export interface FeedState {
   readonly deleted: number;
   /** Rows were dropped at one end, so `searched` covers more than the list. */
   readonly hasDropped: boolean;
+  /** Committed records lie behind an open transaction, so the list cannot have them yet. */
+  readonly isHeldBack: boolean;
 }
 
 export interface FeedOptions {
@@ -69,7 +72,7 @@ export class Feed {
     const to = typeof anchor === "number" ? anchor + 1 : anchor;
     const items: Item[] = [{ kind: "older", id: "older", from: "start", to, size: undefined }];
     if (anchor instanceof Date) items.unshift({ kind: "time", id: "time", at: anchor });
-    const counts = { searched: 0, skipped: 0, deleted: 0, hasDropped: false };
+    const counts = { searched: 0, skipped: 0, deleted: 0, hasDropped: false, isHeldBack: false };
     this.state = {
       items,
       head: undefined,
@@ -161,6 +164,7 @@ export class Feed {
     const { source, filter } = this.#options;
     const { value } = await source
       .search({
+        ...MAY_BE_INCOMPLETE,
         ...filter,
         ...range,
         recordBytesMax: limits.rowBytes,
@@ -170,7 +174,9 @@ export class Feed {
       })
       .next();
     signal.throwIfAborted();
-    return value as Page;
+    const page = value as Page;
+    if ((range.to ?? "end") === "end") this.#change({ isHeldBack: page.heldBack !== undefined });
+    return page;
   }
 
   async #mayRetry(error: ProglogError, signal: AbortSignal): Promise<boolean> {
