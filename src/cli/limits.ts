@@ -28,3 +28,8 @@ export const heldNoticeMs = 2_000;
 /** A mirror appends gaps together with the batches between them, up to this size and number at once. */
 export const mirrorPiecesBytesMax: number = 512 * 1024;
 export const mirrorPiecesMax = 512;
+
+/** The open transactions that a description names for one topic. */
+export const describedTransactionsMax = 5;
+/** After this time, the description is printed without them. */
+export const describeTransactionsTimeoutMs = 10_000;

@@ -13,6 +13,7 @@ import {
   wholeNumber,
 } from "../client-options.ts";
 import type { PartitionsChoice } from "../client-options.ts";
+import { heldInGroup, printWithHeld } from "../open-transactions.ts";
 import { addOperatorCommand, clientOf } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
 import { counted } from "../output/counted.ts";
@@ -77,10 +78,10 @@ export function define(command: Command, run: Run): void {
   add(
     "describe",
     "show the members, offsets, stuck records and dead letters of a group",
-    async ({ signal, json, out }, cluster, { address }, group) => {
-      const details = await cluster.ask("DescribeGroup", { group }, { signal });
-      if (json) out.json(details);
-      else out.line(groupText(details, address));
+    async (context, cluster, options, group) => {
+      const details = await cluster.ask("DescribeGroup", { group }, { signal: context.signal });
+      const held = await heldInGroup(context, options, details);
+      printWithHeld(context, { json: details, text: groupText(details, options.address) }, held);
     },
   )
     .argument("<group>", "name of the group")

@@ -14,6 +14,7 @@ import {
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../client/index.ts";
 import { addressOf, connectTo, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
+import { heldInTopic, printWithHeld } from "../open-transactions.ts";
 import {
   addOperatorCommand,
   clientOf,
@@ -110,7 +111,7 @@ export function define(command: Command, run: Run): void {
     "describe",
     "show the settings and the partitions of a topic",
     async (context, options, name) => {
-      const { signal, json, out } = context;
+      const { signal } = context;
       await using client = connectTo(context, addressOf(context, options), options);
       if (name === DEFAULT_TOPIC) {
         const message =
@@ -118,8 +119,8 @@ export function define(command: Command, run: Run): void {
         throw new ProglogError("INVALID_ARGUMENT", message);
       }
       const topic = await client.describeTopic(name, { signal });
-      if (json) out.json(topic);
-      else out.line(described(topic));
+      const held = await heldInTopic(context, options, topic);
+      printWithHeld(context, { json: topic, text: described(topic) }, held);
     },
   ).argument("<name>", "name of the topic", topicName);
 

@@ -1,0 +1,113 @@
+/** The open transactions that `topic describe` and `group describe` show. */
+import { DEFAULT_TOPIC, printable, ProglogError } from "../base/index.ts";
+import type { GroupDetails, ListedTransaction, TopicInfo } from "../base/index.ts";
+import { addressOf, type ClientOptions, connectTo } from "./client-options.ts";
+import * as limits from "./limits.ts";
+import { clientOf } from "./operator.ts";
+import { duration } from "./output/group-text.ts";
+import { namesInWords } from "./output/names.ts";
+import type { Context } from "./run.ts";
+
+/** A topic whose readers stop at open transactions. */
+export interface HeldTopic {
+  readonly topic: string;
+  readonly partitions: readonly { readonly partition: number; readonly stable: number }[];
+  /** The oldest ones. Null if the server does not list them, or not for the caller. */
+  readonly transactions: readonly ListedTransaction[] | null;
+  readonly advice: string;
+}
+
+/** Prints a description, with the open transactions if there are any. */
+export function printWithHeld(
+  { json, out }: Context,
+  description: { readonly json: object; readonly text: string },
+  held: readonly HeldTopic[],
+): void {
+  if (!json) out.line([description.text, ...held.map(({ advice }) => advice)].join("\n\n"));
+  else out.json({ ...description.json, ...(held.length > 0 && { openTransactions: held }) });
+}
+
+export async function heldInTopic(
+  context: Context,
+  options: ClientOptions,
+  { name: topic, partitions: all }: TopicInfo,
+  isRead: (partition: number) => boolean = () => true,
+): Promise<HeldTopic[]> {
+  const partitions = all.flatMap(({ stable }, partition) =>
+    stable !== undefined && isRead(partition) ? [{ partition, stable }] : [],
+  );
+  if (partitions.length === 0) return [];
+  await using cluster = clientOf(context, options);
+  // The server decides who may see transactional ids. Only the leader lists them, and a description
+  // must also work without one.
+  const signal = AbortSignal.any([
+    context.signal,
+    AbortSignal.timeout(limits.describeTransactionsTimeoutMs),
+  ]);
+  const listed = await cluster
+    .ask("ListTransactions", { inTopic: topic, limit: 0 }, { signal })
+    .catch(() => context.signal.throwIfAborted());
+  const concerns = ({ partitions: shown, partitionCount }: ListedTransaction): boolean =>
+    partitionCount > shown.length || shown.some(({ partition }) => isRead(partition));
+  const transactions =
+    listed?.transactions.filter(concerns).slice(0, limits.describedTransactionsMax) ?? null;
+  const held = { topic, partitions, transactions };
+  return [{ ...held, advice: adviceFor(held, options.address) }];
+}
+
+export async function heldInGroup(
+  context: Context,
+  options: ClientOptions,
+  { partitions }: GroupDetails,
+): Promise<HeldTopic[]> {
+  const suspects = new Map<string, Set<number>>();
+  for (const { topic, partition, committed, end, lagRecords } of partitions) {
+    // The lag ends at an open transaction, so there is none if it covers all offsets.
+    if (topic === DEFAULT_TOPIC || (committed ?? 0) + (lagRecords ?? 0) >= end) continue;
+    suspects.set(topic, (suspects.get(topic) ?? new Set<number>()).add(partition));
+  }
+  if (suspects.size === 0) return [];
+  await using client = connectTo(context, addressOf(context, options), options);
+  const held: HeldTopic[] = [];
+  for (const [name, numbers] of suspects) {
+    const topic = await client.describeTopic(name, { signal: context.signal }).catch(unlessHidden);
+    if (topic === undefined) continue;
+    held.push(...(await heldInTopic(context, options, topic, (each) => numbers.has(each))));
+  }
+  return held;
+}
+
+/** A topic that the caller may not see, or that was just deleted, does not fail the description. */
+function unlessHidden(caught: unknown): undefined {
+  const { code } = ProglogError.from(caught);
+  if (code === "PERMISSION_DENIED" || code === "UNKNOWN_LOG") return undefined;
+  throw caught;
+}
+
+function adviceFor(held: Omit<HeldTopic, "advice">, address: string | undefined): string {
+  const { topic, partitions, transactions } = held;
+  const server = address === undefined ? "" : ` --address ${address}`;
+  const places = partitions.map(
+    ({ partition, stable }) => `offset ${stable} of partition ${partition}`,
+  );
+  const lines = [
+    `Readers of ${topic} stop at an open transaction: ${namesInWords(places)}.`,
+    "They continue when its producer ends it, or after its timeout.",
+  ];
+  if (transactions === null) {
+    lines.push(
+      "An operator with the permission monitor can find its producer:",
+      `  proglog transaction list --topic ${topic}${server}`,
+    );
+  }
+  for (const { transactionalId: id, ageMs, timeoutMs, firstIndex } of transactions ?? []) {
+    const flags = `--first-index ${firstIndex}${server}`;
+    // The id is a producer's text, and must not become a part of a shell's syntax.
+    const argument = /^\w[\w.:-]*$/.test(id) ? id : "ID";
+    lines.push(
+      `The transaction of ${JSON.stringify(id)} is open for ${duration(ageMs)}, with a timeout of ${duration(timeoutMs)}. If its producer is gone, abort it:`,
+      `  proglog transaction abort ${argument} ${flags}`,
+    );
+  }
+  return lines.map(printable).join("\n");
+}
