@@ -44,8 +44,8 @@ export function decodeProduceBatchRequest(bytes: Uint8Array): ProduceBatchReques
   if (batch === undefined) {
     throw new ProglogError("INVALID_ARGUMENT", "the request has no batch");
   }
-  const { log, partition, create } = target;
-  return { batch, log, partition, create, expectedOffset };
+  const { log, partition, create, partitionCount } = target;
+  return { batch, log, partition, create, partitionCount, expectedOffset };
 }
 
 export function encodeProduceBatchRequest(request: ProduceBatchRequest): Buffer {

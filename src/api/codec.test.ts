@@ -85,6 +85,7 @@ test("ProduceRequest: each codec reads what the other writes", () => {
     log: text,
     partition,
     create: ifMissing,
+    partitionCount: partition,
     expectedOffset: fc.option(number, { nil: undefined }),
     stamp: fc.option(stamp, { nil: undefined }),
   });
@@ -96,6 +97,7 @@ test("ProduceRequest: each codec reads what the other writes", () => {
       assert.equal(generated.log, value.log);
       assert.equal(generated.partition, value.partition ?? 0);
       assert.equal(generated.create, value.create ?? false);
+      assert.equal(generated.partitionCount, value.partitionCount ?? 0);
       assert.equal(generated.expectedOffset, big(value.expectedOffset));
       assert.equal(generated.producer?.id, big(value.stamp?.id));
       assert.equal(generated.producer?.sequence, value.stamp?.sequence);
@@ -276,12 +278,14 @@ test("the messages of batches: encoded and decoded", () => {
     log: text,
     partition,
     create: ifMissing,
+    partitionCount: partition,
     expectedOffset: fc.option(number, { nil: undefined }),
   });
   fc.assert(
     fc.property(request, (value) => {
       const generated = fromBinary(ProduceBatchRequestSchema, api.encodeProduceBatchRequest(value));
       assert.deepEqual(plain(generated.batch), plain(value.batch));
+      assert.equal(generated.partitionCount, value.partitionCount ?? 0);
       assert.equal(generated.expectedOffset, big(value.expectedOffset));
       const decoded = api.decodeProduceBatchRequest(api.encodeProduceBatchRequest(value));
       assert.deepEqual(

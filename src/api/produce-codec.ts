@@ -54,8 +54,8 @@ export function decodeProduceRequest(bytes: Uint8Array): ProduceRequest {
     }
   }
   if (!hasRecord) throw new ProglogError("INVALID_ARGUMENT", "the request has no record");
-  const { log, partition, create } = target;
-  return { record: asInput(record), log, partition, create, expectedOffset, stamp };
+  const { log, partition, create, partitionCount } = target;
+  return { record: asInput(record), log, partition, create, partitionCount, expectedOffset, stamp };
 }
 
 type MutableStamp = { -readonly [K in keyof ProducerStamp]: ProducerStamp[K] };

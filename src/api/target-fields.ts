@@ -18,6 +18,8 @@ export interface RequestedTopic {
 export interface RequestedTarget extends RequestedTopic {
   /** Create the topic if it does not exist. */
   readonly create?: boolean | undefined;
+  /** See `AppendTarget`. */
+  readonly partitionCount?: number | undefined;
 }
 
 const LOG_FIELD = 10;
@@ -25,6 +27,7 @@ const PARTITION_FIELD = 20;
 const CREATE_FIELD = 21;
 const EPOCH_FIELD = 22;
 const EPOCH_MIN_FIELD = 23;
+const PARTITION_COUNT_FIELD = 24;
 /** In responses. */
 export const TOPIC_EPOCH_FIELD = 20;
 
@@ -36,7 +39,7 @@ export function partitionKey({ log, partition = 0 }: RequestedTopic): string {
 export type MutableTarget = { -readonly [K in keyof RequestedTarget]: RequestedTarget[K] };
 
 export function noTarget(): MutableTarget {
-  return { log: "", partition: undefined, create: undefined };
+  return { log: "", partition: undefined, create: undefined, partitionCount: undefined };
 }
 
 /** Reads the current field if it is one of these. */
@@ -47,6 +50,8 @@ export function readTarget(reader: ProtoReader, into: MutableTarget): boolean {
   else if (reader.field === EPOCH_FIELD) into.topicEpoch = reader.safeUint64("topic_epoch");
   else if (reader.field === EPOCH_MIN_FIELD) {
     into.topicEpochMin = reader.safeUint64("topic_epoch_min");
+  } else if (reader.field === PARTITION_COUNT_FIELD) {
+    into.partitionCount = reader.uint32() || undefined;
   } else return false;
   return true;
 }
@@ -59,7 +64,8 @@ export function targetSize(target: RequestedTarget): number {
     varintFieldSize(PARTITION_FIELD, partition) +
     varintFieldSize(CREATE_FIELD, Number(create)) +
     varintFieldSize(EPOCH_FIELD, topicEpoch) +
-    varintFieldSize(EPOCH_MIN_FIELD, topicEpochMin)
+    varintFieldSize(EPOCH_MIN_FIELD, topicEpochMin) +
+    varintFieldSize(PARTITION_COUNT_FIELD, target.partitionCount ?? 0)
   );
 }
 
@@ -70,4 +76,5 @@ export function writeTarget(writer: ProtoWriter, target: RequestedTarget): void 
   writer.varintField(CREATE_FIELD, Number(create));
   writer.varintField(EPOCH_FIELD, topicEpoch);
   writer.varintField(EPOCH_MIN_FIELD, topicEpochMin);
+  writer.varintField(PARTITION_COUNT_FIELD, target.partitionCount ?? 0);
 }

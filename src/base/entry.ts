@@ -26,7 +26,7 @@ export const ENTRY_TYPE = {
  * The highest feature level that this version supports. A log has the level of its last entry of
  * type `featureLevel`. Newer versions raise it before they write what this one cannot read.
  */
-export const FEATURE_LEVEL_MAX = 4;
+export const FEATURE_LEVEL_MAX = 5;
 
 /** The level of a log that has had topics besides `default`. */
 export const TOPICS_LEVEL = 1;
@@ -39,6 +39,9 @@ export const TRANSACTIONS_LEVEL = 3;
 
 /** The level of a log in which a round of compaction has begun. */
 export const COMPACTION_LEVEL = 4;
+
+/** A leader that supports this level checks `partitionCount` of forwarded appends. No log is raised to it. */
+export const PLACEMENT_LEVEL = 5;
 
 /** The types of frames that exist only in a log's files. */
 export const FILE_ONLY_TYPES: ReadonlySet<number> = new Set([ENTRY_TYPE.emptied, ENTRY_TYPE.fence]);

@@ -95,7 +95,7 @@ export { gapBatch, gapInPlaceOf, isGapBatch } from "./records/gap-batch.ts";
 export * from "./records/search.ts";
 export { encodeTexts } from "./records/texts.ts";
 export * from "./records/transaction-requests.ts";
-export { ALL_PARTITIONS, partitionOfKey } from "./partitioner.ts";
+export { ALL_PARTITIONS, partitionOfKey, placementsMax } from "./partitioner.ts";
 export * from "./held-back.ts";
 export * from "./printable.ts";
 export { located, readable, type ValueReader } from "./records/value.ts";

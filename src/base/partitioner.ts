@@ -1,6 +1,9 @@
 /** Selects all partitions of a topic, in place of the number of one. */
 export const ALL_PARTITIONS = "all";
 
+/** How often the keys of one append are placed, if the number of partitions keeps changing. */
+export const placementsMax = 4;
+
 const SEED = 0x9747b28c;
 const MULTIPLIER = 0x5bd1e995;
 

@@ -254,3 +254,24 @@ export function unknownPartition(
     },
   );
 }
+
+/** The refusal of an append whose keys were placed for another number of partitions. */
+export function otherPartitionCount(topic: string, placedFor: number, count: number): ProglogError {
+  return new ProglogError(
+    "UNKNOWN_LOG",
+    `the keys were placed for ${placedFor} partitions, and the topic "${topic}" has ${count} now: place them again`,
+    {
+      details: { topic, partitions: String(count), placed_for: String(placedFor) },
+      notAppended: true,
+    },
+  );
+}
+
+/** The present number of partitions, if the error is an `otherPartitionCount` for `topic`. */
+export function partitionCountIn(error: unknown, topic: string): number | undefined {
+  if (!(error instanceof ProglogError) || error.code !== "UNKNOWN_LOG") return undefined;
+  if (error.details["placed_for"] === undefined) return undefined;
+  const count = Number(error.details["partitions"]);
+  const isValid = Number.isInteger(count) && count >= 1 && count <= topicPartitionsMax;
+  return isValid && error.details["topic"] === topic ? count : undefined;
+}

@@ -101,12 +101,13 @@ export class Topic {
       checkSignal(signal);
       const target = this.#target;
       this.#calls.unnamed.used(target);
-      const { log, partition, create } = target;
+      const { log, partition, create, partitionCount } = target;
       const stamp = undefined;
       const request = encodeProduceRequest({
         log,
         partition,
         create,
+        partitionCount,
         record,
         expectedOffset,
         stamp,

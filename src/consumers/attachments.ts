@@ -11,19 +11,25 @@ import {
   unknownPartition,
   unknownTopic,
 } from "../base/index.ts";
-import type { RecordInput, TargetedBatch, TopicPartition, WorkOutput } from "../base/index.ts";
+import type {
+  AppendTarget,
+  RecordInput,
+  TargetedBatch,
+  TopicPartition,
+  WorkOutput,
+} from "../base/index.ts";
 import type { Changes } from "../dispatch/index.ts";
 import type { Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
 import { checkRange, exceedsCall, invalid } from "./request.ts";
 
-export interface Attachment extends TopicPartition {
+export interface Attachment extends AppendTarget {
   readonly record: RecordInput;
 }
 
 export class Attachments {
   readonly #changes: Changes;
-  readonly #batches = new Map<string, { to: TopicPartition; records: RecordInput[] }>();
+  readonly #batches = new Map<string, { to: AppendTarget; records: RecordInput[] }>();
 
   constructor(changes: Changes) {
     this.#changes = changes;
@@ -36,14 +42,18 @@ export class Attachments {
 
   add(attachments: readonly Attachment[]): void {
     for (const attachment of attachments) {
-      const { topic, partition, record } = attachment;
+      const { topic, partition, partitionCount, record } = attachment;
       const known = this.#batches.get(keyOf(attachment));
       this.#changes.attachedBytes += recordSize(record);
       if (known !== undefined) {
         known.records.push(record);
+        if (partitionCount !== undefined) known.to = { topic, partition, partitionCount };
         continue;
       }
-      this.#batches.set(keyOf(attachment), { to: { topic, partition }, records: [record] });
+      this.#batches.set(keyOf(attachment), {
+        to: { topic, partition, partitionCount },
+        records: [record],
+      });
       this.#changes.attachedBytes += limits.attachedBatchBytes;
     }
   }
@@ -93,7 +103,11 @@ function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachme
     output.partition ?? (key === undefined ? turn % count : partitionOfKey(key, count));
   checkRange("its partition", partition, 0, Number.MAX_SAFE_INTEGER);
   if (partition >= count) throw unknownPartition({ topic, partition }, count);
-  return { topic, partition, record };
+  // The leader may have decided a change of the topic that is not committed yet.
+  const isByKey = output.partition === undefined && key !== undefined;
+  return isByKey
+    ? { topic, partition, partitionCount: count, record }
+    : { topic, partition, record };
 }
 
 function entryBytesOf(attachments: readonly Attachment[]): number {

@@ -184,6 +184,21 @@ test("outputs are appended once, by their key", () =>
     assert.deepEqual(ends, [1, 1, 0]);
   }));
 
+test("an output is placed again if the topic changes before it is appended", () =>
+  withRig(async (rig) => {
+    await rig.createTopic("bills", 1);
+    await rig.produce(["a"]);
+    const outputs = [{ topic: "bills", record: { key: bytes("a"), value: bytes("x") } }];
+    const done = resultOf(await rig.leaseOne(), "done", { outputs });
+    const changed = Promise.all([rig.deleteTopic("bills"), rig.createTopic("bills", 8)]);
+    await assert.rejects(rig.report(done), { code: "UNAVAILABLE", message: /place them again/ });
+    await changed;
+    await rig.failOver();
+    assert.deepEqual(await rig.report(done), []);
+    const ends = rig.topics.listed.named("bills")?.partitions.map(({ nextOffset }) => nextOffset);
+    assert.deepEqual(ends, [0, 0, 0, 0, 1, 0, 0, 0]);
+  }));
+
 test("an output that cannot be appended fails only its record", () =>
   withRig(async (rig) => {
     const record = { value: null };

@@ -16,6 +16,8 @@ import {
   assert,
   BATCH_OVERHEAD_BYTES,
   BatchBuilder,
+  partitionCountIn,
+  placementsMax,
   ProglogError,
   recordSize,
 } from "../base/index.ts";
@@ -26,7 +28,7 @@ import type {
   ProducerStamp,
   RecordInput,
 } from "../base/index.ts";
-import { appendRecord, partitionerOf } from "../service/index.ts";
+import { appendRecord, partitionCountFor, partitionerOf } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
@@ -148,7 +150,7 @@ async function append(
 
 /** `partition=all`: one batch for each partition that gets records, and all of them are appended or none. */
 async function appendByKey(
-  { topics, clock }: GatewayContext,
+  context: GatewayContext,
   exchange: Exchange,
   request: ProduceRequest,
   to: AppendTarget,
@@ -157,8 +159,7 @@ async function appendByKey(
     const name = request.stamp === undefined ? "expected_offset" : "producer";
     throw invalid(`"${name}" applies to one partition: give its number instead of partition=all`);
   }
-  const { signal, origin } = exchange;
-  const { span } = exchange.call;
+  const { topics, clock } = context;
   const loop = new SharedLoop(clock);
   if (to.create === true && topics.named(to.topic) === undefined) {
     // A request with an invalid record must not create the topic.
@@ -168,7 +169,31 @@ async function appendByKey(
     }
     exchange.throwIfRevoked();
   }
-  const partitionOf = await partitionerOf(topics, to, signal, origin);
+  let count = await partitionCountFor(topics, to, exchange.signal, exchange.origin);
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await placeAndAppend(context, exchange, request, to, count);
+      return;
+    } catch (error) {
+      const corrected = partitionCountIn(error, to.topic);
+      if (corrected === undefined || attempt === placementsMax) throw error;
+      count = corrected;
+      exchange.proposed = false;
+    }
+  }
+}
+
+async function placeAndAppend(
+  { topics, clock }: GatewayContext,
+  exchange: Exchange,
+  request: ProduceRequest,
+  to: AppendTarget,
+  partitionCount: number,
+): Promise<void> {
+  const { signal, origin } = exchange;
+  const { span } = exchange.call;
+  const loop = new SharedLoop(clock);
+  const partitionOf = partitionerOf(topics, to.topic, partitionCount);
   const builders = new Map<number, BatchBuilder>();
   const partitions: number[] = [];
   /** The position of each record in its batch. */
@@ -191,7 +216,7 @@ async function appendByKey(
   signal.throwIfAborted();
   exchange.throwIfRevoked();
   const batches = [...builders].map(([partition, builder]) => ({
-    to: { topic: to.topic, partition, create: to.create },
+    to: { topic: to.topic, partition, create: to.create, partitionCount },
     batch: builder.finish(),
   }));
   exchange.proposed = true;

@@ -3,6 +3,7 @@ import {
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
   offsetOutOfRange,
+  PLACEMENT_LEVEL,
   ProglogError,
   silentObserver,
   systemClock,
@@ -437,6 +438,13 @@ export class Replica implements AsyncDisposable {
   levelRefusal(level: number): ProglogError | undefined {
     const { log, olderServers } = this.#options;
     return olderServers && levelRefusal(level, { log, olderServers });
+  }
+
+  /** Whether the leader is known, and has said that it checks `partitionCount` of appends. */
+  get isPlacementChecked(): boolean {
+    const { leader } = this;
+    const older = this.#options.olderServers?.(PLACEMENT_LEVEL) ?? [];
+    return leader !== undefined && !older.some(({ name }) => name === leader.name);
   }
 
   /** Creates, changes or deletes a topic on all replicas. See `Appends.changeTopic`. */

@@ -128,7 +128,9 @@ export async function appendRecords(
     if (run?.to.topic !== to.topic || run.to.partition !== to.partition) run = runs.get(keyOf(to));
     const isOver =
       run !== undefined &&
-      (run.to.create !== to.create || run.bytes + bytes > limits.recordRunBytesMax);
+      (run.to.create !== to.create ||
+        run.to.partitionCount !== to.partitionCount ||
+        run.bytes + bytes > limits.recordRunBytesMax);
     if (isOver) proposeRuns();
     if (run === undefined) {
       run = { to, records: [], places: [], bytes: 0 };

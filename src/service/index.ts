@@ -81,5 +81,11 @@ export {
   type Topics,
 } from "./topics.ts";
 export type { TransactionCall, Transactions } from "./transactions.ts";
-export { createByAppend, findPartitions, inPartition, partitionerOf } from "./whole-topic.ts";
+export {
+  createByAppend,
+  findPartitions,
+  inPartition,
+  partitionCountFor,
+  partitionerOf,
+} from "./whole-topic.ts";
 export { isPoll, WorkCalls } from "./work-calls.ts";

@@ -22,9 +22,14 @@ export type Access = Pick<CallAccess, "allows" | "check"> | undefined;
  * The partition that a request names; an empty name means `default`. That topic never gets more
  * partitions, so `UNKNOWN_LOG` for another one is thrown here, without asking the leader.
  */
-export function partitionIn({ log, partition = 0, create }: RequestedTarget): AppendTarget {
+export function partitionIn({
+  log,
+  partition = 0,
+  create,
+  partitionCount,
+}: RequestedTarget): AppendTarget {
   const topic = log || DEFAULT_TOPIC;
-  if (topic !== DEFAULT_TOPIC) return { topic, partition, create };
+  if (topic !== DEFAULT_TOPIC) return { topic, partition, create, partitionCount };
   if (partition !== 0) throw unknownPartition({ topic, partition }, 1);
   return DEFAULT_TARGET;
 }

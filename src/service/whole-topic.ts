@@ -53,30 +53,45 @@ export function inPartition(error: ProglogError, partition: number): ProglogErro
 }
 
 /** The requests with records without a key so far, by the first partition of their topic. */
-const keylessRequests = new WeakMap<PartitionReader, number>();
+const keylessRequests = new WeakMap<PartitionReader | Topics, number>();
 
 /**
- * Chooses the partitions for the records of one request. Those without a key share one partition,
- * and those of the next request get the next one. A missing topic is created if `create` is set;
- * otherwise, this rejects with `UNKNOWN_LOG`.
+ * The number of partitions for which to place keys; the append must state it. If the leader checks it,
+ * a guess is enough, so a server that is behind does not wait. Otherwise, a missing topic is created
+ * if `create` is set.
  */
-export async function partitionerOf(
+export async function partitionCountFor(
   topics: Topics,
   { topic, create }: AppendTarget,
   signal: AbortSignal,
   origin?: AppendOrigin,
-): Promise<(key: Uint8Array | null | undefined) => number> {
+): Promise<number> {
+  if (topic === DEFAULT_TOPIC) return 1;
+  if (topics.isLeading) return topics.named(topic)?.partitionCount ?? 1;
   // With an outdated number of partitions, two servers would put one key into different partitions.
-  if (topic !== DEFAULT_TOPIC && !topics.isLeading) await topics.readBarrier(signal);
+  await topics.readBarrier(signal);
   if (create === true && topics.named(topic) === undefined) {
     // Another request may be creating the topic with more partitions, so the leader decides first.
     await createByAppend(topics, topic, origin);
     await topics.readBarrier(signal);
   }
-  const count = topics.named(topic)?.partitionCount ?? 0;
-  const first = findPartition(topics, { topic, partition: 0 });
+  findPartition(topics, { topic, partition: 0 });
+  return topics.named(topic)?.partitionCount ?? 1;
+}
+
+/**
+ * Chooses the partitions for the records of one request. Those without a key share one partition,
+ * and those of the next request get the next one.
+ */
+export function partitionerOf(
+  topics: Topics,
+  topic: string,
+  count: number,
+): (key: Uint8Array | null | undefined) => number {
   let keyless: number | undefined;
   const nextKeyless = (): number => {
+    // The topics that this server does not know yet share a counter.
+    const first = topics.partition({ topic, partition: 0 }) ?? topics;
     const requests = keylessRequests.get(first) ?? 0;
     keylessRequests.set(first, requests + 1);
     return requests % count;

@@ -46,6 +46,8 @@ export interface AppendOrigin {
 export interface AppendTarget extends TopicPartition {
   /** Create the topic, with one partition and no settings, if it does not exist. */
   readonly create?: boolean | undefined;
+  /** The number of partitions for which keys were placed. With another one, the append is refused. */
+  readonly partitionCount?: number | undefined;
 }
 
 /** One batch of an atomic append to several topics. */

@@ -5,12 +5,14 @@ import {
   decodeBatch,
   DEFAULT_TOPIC,
   Deque,
+  partitionCountIn,
   partitionOfKey,
   type ProducerIdentity,
   type ProducerStamp,
   ProglogError,
   type RecordInput,
   recordSize,
+  withFields,
 } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import type { Compressor } from "./compressor.ts";
@@ -41,12 +43,22 @@ export interface Outgoing {
   readonly bufferBytes: number;
 }
 
+/** A record that leaves its position in a batch. */
+interface Moving {
+  readonly from: PendingBatch;
+  readonly at: number;
+  readonly record: RecordInput;
+  readonly target: RequestedTarget | undefined;
+}
+
 /**
  * The buffer of a producer, in the order of sending: batches in flight, sealed batches, and the open
  * batch of each partition, which takes records.
  *
  * - Batches are kept until they are answered, so that all of them can be sent again.
  * - A batch is sealed once: it is sent again with the same bytes, and so with the same sequence.
+ * - The batches of a whole topic state its number of partitions. If the server refuses one for that, the
+ *   records of all of them are placed again, in their order.
  * - The buffer is bounded in bytes and in records. It exceeds `bufferBytesMax` only for a single larger record.
  */
 export class BatchQueue {
@@ -64,6 +76,8 @@ export class BatchQueue {
   /** Records without a key fill one batch, then one of the next partition. */
   #keyless: PendingBatch | undefined;
   #keylessTurn = Math.floor(Math.random() * limits.topicPartitionsMax);
+  /** The records that were placed in the whole topic so far. */
+  #placedCount = 0;
   readonly #builders: Builders;
   readonly #sealed = new Deque<PendingBatch>();
   #sealedBytes = 0;
@@ -93,6 +107,8 @@ export class BatchQueue {
    * partitions never get full, so also after as many bytes, once they are large enough to be sent.
    */
   steps = 0;
+  /** Changes when accepted records have moved to other batches. */
+  moves = 0;
 
   constructor(options: BatchQueueOptions) {
     this.#options = options;
@@ -104,7 +120,8 @@ export class BatchQueue {
     this.#recordsMax =
       producerBufferRecordsMax * Math.max(1, options.bufferBytesMax / producerBufferBytesMax);
     const { target, batchBytesMax } = options;
-    const head = encodeProduceBatchHead(target, batchBytesMax, Number.MAX_SAFE_INTEGER);
+    const longest = withFields(target, { partitionCount: limits.topicPartitionsMax });
+    const head = encodeProduceBatchHead(longest, batchBytesMax, Number.MAX_SAFE_INTEGER);
     this.#spareBytes = head.length + batchBytesMax;
   }
 
@@ -119,6 +136,8 @@ export class BatchQueue {
   /** Sets the number of partitions of a whole topic, for records that are not in a partition yet. */
   setPartitionsCount(count: number): void {
     if (count === this.#partitions.length) return;
+    // A batch states one number for all its records.
+    for (const lane of this.#open) if (this.#isOfWholeTopic(lane)) this.#seal(lane);
     const { log, create } = this.#options.target;
     this.#partitions = Array.from({ length: count }, (_, partition) =>
       this.#laneOf({ log, partition, create }),
@@ -131,17 +150,70 @@ export class BatchQueue {
     this.#openBytes -= unplaced.builder.size;
     this.#openRecords -= unplaced.builder.count;
     const targets = this.#unplacedTargets.splice(0);
-    const answer = decodeBatch(unplaced.builder.finish()).map((record, at) => {
-      const sent = this.#place(record, targets[at], 0);
-      assert(sent !== undefined, "batches can be sealed when the partitions are known");
-      return sent;
-    });
-    unplaced.open.settle({ answer });
+    const from = unplaced.open;
+    const records = decodeBatch(unplaced.builder.finish());
+    this.#move(records.map((record, at) => ({ from, at, record, target: targets[at] })));
   }
 
-  /** Whether accepted records wait for the number of partitions. */
-  get hasUnplaced(): boolean {
-    return this.#unplaced?.open !== undefined;
+  /** The present number of partitions, if the oldest batch was refused because it states another one. */
+  correctedCount(error: ProglogError): number | undefined {
+    if (this.#sentCount === 0 || this.#sealed.peek()?.placed === undefined) return undefined;
+    return partitionCountIn(error, this.#options.target.log);
+  }
+
+  /**
+   * Places all records of the whole topic again, after the oldest batch was refused and `rewind` was
+   * called. Returns false, and changes nothing, if that could append a record twice.
+   *
+   * The server recognises a repeated batch before it checks the number, and a stream has no gaps. So no
+   * batch with the refused number is in the topic. One with another number can be, if its answer was
+   * lost and the oldest batch went to a topic that was deleted since.
+   */
+  placeAgain(count: number): boolean {
+    assert(this.#sentCount === 0, "no batch is in flight");
+    const refused = this.#sealed.peek()?.placed?.count;
+    const mayBeAppended = ({ placed, openAttempts }: PendingBatch): boolean =>
+      placed !== undefined && placed.count !== refused && openAttempts > 0;
+    if (this.#sealed.slice(0, this.#sealed.length).some(mayBeAppended)) return false;
+    if (this.#othersCount + count > limits.partitionsMax) return false;
+    for (const lane of this.#open) if (this.#isOfWholeTopic(lane)) this.#seal(lane);
+    const batches = this.#forget(this.#sealed.length);
+    for (const batch of batches) if (batch.placed === undefined) this.#enqueue(batch);
+    for (const { placed, lane, sequence } of batches.toReversed()) {
+      if (placed !== undefined) lane.sequence = sequence;
+    }
+    this.setPartitionsCount(count);
+    const moving = batches.flatMap((from) =>
+      from.placed === undefined
+        ? []
+        : decodeBatch(from.placed.plain).map((record, at) => ({
+            from,
+            at,
+            record,
+            target: from.chosen?.has(at) ? from.lane.target : undefined,
+            serial: from.serials?.[at] as number,
+          })),
+    );
+    this.#move(moving.sort((a, b) => a.serial - b.serial));
+    return true;
+  }
+
+  #isOfWholeTopic(lane: Lane): boolean {
+    return this.#partitions.length > 0 && lane.target.log === this.#options.target.log;
+  }
+
+  /** Places all records of some batches, whose acknowledgements then follow them. */
+  #move(records: readonly Moving[]): void {
+    const answers = new Map<PendingBatch, Sent[]>();
+    for (const { from, at, record, target } of records) {
+      const sent = this.#place(record, target, 0);
+      assert(sent !== undefined, "batches can be sealed when the partitions are known");
+      const answer = answers.get(from) ?? [];
+      answer[at] = sent;
+      answers.set(from, answer);
+    }
+    this.moves += 1;
+    for (const [batch, answer] of answers) batch.settle({ answer });
   }
 
   /**
@@ -220,6 +292,10 @@ export class BatchQueue {
       this.#options.unnamed(named);
     }
     if (target === undefined && (record.key ?? null) === null) this.#keyless = batch;
+    if (this.#isOfWholeTopic(lane)) {
+      const length = (batch.serials ??= []).push(this.#placedCount++);
+      if (target !== undefined) (batch.chosen ??= new Set()).add(length - 1);
+    }
     return sent;
   }
 
@@ -409,7 +485,11 @@ export class BatchQueue {
     if (batch === undefined || builder === undefined || !this.isStamping) return;
     batch.recordCount = builder.count;
     const { size } = builder;
-    const { target, expectedOffset } = lane;
+    const { expectedOffset } = lane;
+    const count = this.#isOfWholeTopic(lane) ? this.#partitions.length : undefined;
+    const target =
+      count === undefined ? lane.target : withFields(lane.target, { partitionCount: count });
+    batch.sequence = lane.sequence;
     const head = encodeProduceBatchHead(target, size, expectedOffset);
     if (expectedOffset !== undefined) lane.expectedOffset = expectedOffset + batch.recordCount;
     const stamp = this.#nextStamp(lane, batch.recordCount);
@@ -419,9 +499,12 @@ export class BatchQueue {
       batch.message = this.#allocate(batch.bufferBytes);
       batch.message.set(head);
       builder.finishInto(batch.message, head.length, { stamp });
+      if (count !== undefined) batch.placed = { count, plain: batch.message.subarray(head.length) };
     } else {
+      const plain = builder.finish({ stamp });
+      if (count !== undefined) batch.placed = { count, plain };
       void compressor
-        .compress(builder.finish({ stamp }), () => !batch.isSettled)
+        .compress(plain, () => !batch.isSettled)
         .then((bytes) => {
           const shorterHead = encodeProduceBatchHead(target, bytes.length, expectedOffset);
           batch.message = Buffer.allocUnsafeSlow(shorterHead.length + bytes.length);
@@ -430,9 +513,7 @@ export class BatchQueue {
           compressed();
         });
     }
-    this.#sealed.push(batch);
-    this.#sealedBytes += batch.bufferBytes;
-    this.#sealedRecords += batch.recordCount;
+    this.#enqueue(batch);
     this.#turnover += this.#shareOf(batch.bufferBytes, batch.recordCount);
     this.#open.delete(lane);
     this.#openBytes -= size;
@@ -441,6 +522,12 @@ export class BatchQueue {
     lane.builder = undefined;
     this.#builders.release(builder);
     this.#step();
+  }
+
+  #enqueue(batch: PendingBatch): void {
+    this.#sealed.push(batch);
+    this.#sealedBytes += batch.bufferBytes;
+    this.#sealedRecords += batch.recordCount;
   }
 
   #step(): void {

@@ -36,6 +36,8 @@ export interface DeliveryEvents {
   answered(answer: BatchAnswer, target: RequestedTarget): void;
   /** The buffer has more free space. */
   room(): void;
+  /** The server has stated another number of partitions for the whole topic. */
+  corrected(count: number): void;
   /** Batches failed; the producer continues. */
   lost(error: ProglogError): void;
   /** The delivery ended, and all batches have failed. The error has their common outcome. */
@@ -334,7 +336,8 @@ export class Delivery {
    * delivery has to end.
    */
   #survives(error: ProglogError): boolean {
-    if (!error.retryable) return false;
+    const count = this.#queue.correctedCount(error);
+    if (!error.retryable && count === undefined) return false;
     const silentMs = performance.now() - this.#silentSinceMs;
     if (!this.#isIdle() && silentMs >= this.#options.deliveryTimeoutMs) return false;
     if (!this.#options.idempotent && !error.notAppended && this.#queue.sentCount > 0) {
@@ -344,6 +347,12 @@ export class Delivery {
       this.#events.room();
     }
     this.#queue.rewind(error);
+    // Without `notAppended`, the next stream gets a refusal that covers all batches.
+    if (count !== undefined && error.notAppended) {
+      if (!this.#queue.placeAgain(count)) return false;
+      this.#isDue = true;
+      this.#events.corrected(count);
+    }
     return true;
   }
 

@@ -41,7 +41,7 @@ export class Lane {
   }
 }
 
-/** The server's answer, or the new places of records that waited for the number of partitions. */
+/** The server's answer, or the new places of records that were placed later, or again. */
 type Answer = BatchAnswer | Sent[];
 type Outcome = { readonly answer: Answer } | { readonly error: ProglogError };
 
@@ -60,6 +60,14 @@ export class PendingBatch {
   readonly openedAt: number;
   /** It has a record for which the caller named no partition. */
   hasUnnamed = false;
+  /** Only in a producer's whole topic: the number of partitions that it states, and its bytes without compression. */
+  placed: { readonly count: number; readonly plain: Uint8Array } | undefined;
+  /** In such a batch: the position of each record among all of the topic, which is the order of `send`. */
+  serials: number[] | undefined;
+  /** In such a batch: the positions of the records for which the caller chose the partition. */
+  chosen: Set<number> | undefined;
+  /** The sequence of its first record, set when the batch is sealed. */
+  sequence = 0;
   /** The batch was sent on more than one stream. */
   isSentAgain = false;
   /** The number of streams on which it was sent and that did not report its outcome. */
@@ -79,6 +87,9 @@ export class PendingBatch {
 
   settle(outcome: Outcome): void {
     this.#outcome = outcome;
+    // The caller may keep a `Sent`, and with it this batch.
+    this.placed = undefined;
+    this.serials = undefined;
     this.#settle?.(outcome);
   }
 

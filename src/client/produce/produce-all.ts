@@ -136,6 +136,7 @@ function split(part: Part, count: number): Part[] {
   return Array.from(builders, ([partition, builder]) =>
     withFields(part, {
       partition,
+      partitionCount: count,
       batch: builder.finish(),
     }),
   );

@@ -149,6 +149,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     this.#delivery = new Delivery(calls.connection, this.#queue, delivery, {
       answered: (answer, to) => calls.acknowledged(to, answer),
       room: () => this.#admit(),
+      corrected: (count) => calls.counts.set(target.log, count),
       lost: (error) => {
         this.#unreported ??= error;
       },
@@ -268,16 +269,16 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
    * if the signal is aborted.
    */
   async #settled(signal: AbortSignal | undefined): Promise<void> {
-    const { newest, hasUnplaced } = this.#queue;
+    const { newest, moves } = this.#queue;
     if (newest.length === 0) return;
     this.#delivery.sendAll();
     const settled = Promise.allSettled(newest.map((batch) => batch.answered()));
     await unlessAborted(settled, signal);
-    // Those records have only moved to the batches of their partitions.
-    if (hasUnplaced) await this.#settled(signal);
+    // The records may only have moved to other batches.
+    if (this.#queue.moves !== moves) await this.#settled(signal);
   }
 
-  /** Never a remembered number: a partition that no longer exists would end the producer. */
+  /** Never a remembered number, because servers up to version 0.3.0 do not check it. */
   async #partitionsCount(signal: AbortSignal): Promise<number> {
     const { counts } = this.#calls;
     const count = await counts.forAppend(this.#target, signal);

@@ -7,12 +7,20 @@ import {
   encodeProduceAllRequest,
   type RequestedTarget,
 } from "../../api/index.ts";
-import { DEFAULT_TOPIC, encodeBatch, ProglogError, type TopicInfo } from "../../base/index.ts";
+import {
+  DEFAULT_TOPIC,
+  encodeBatch,
+  partitionCountIn,
+  placementsMax,
+  ProglogError,
+  type TopicInfo,
+} from "../../base/index.ts";
 import { checkSignal, unlessAborted } from "../abort.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import type { OffsetsOptions } from "../options.ts";
+import { PlacementOrder } from "./placement-order.ts";
 
 /** The part of a client's `Calls` that is needed here. */
 interface Calls {
@@ -46,6 +54,8 @@ export class PartitionCounts {
   readonly #asking = new Map<string, Promise<number>>();
   readonly #creating = new Map<string, Promise<number>>();
   readonly #watches = new Map<string, Watch>();
+  readonly #order = new PlacementOrder();
+  #appendsCount = 0;
 
   constructor(calls: Calls) {
     this.#calls = calls;
@@ -75,7 +85,10 @@ export class PartitionCounts {
     this.#asking.delete(topic);
   }
 
-  /** Forgets the number if an append has gone to a later topic with the name. */
+  /**
+   * Forgets the number if an append has gone to a later topic with the name. Servers up to version 0.3.0
+   * do not check the number that an append states.
+   */
   sawEpoch(topic: string, topicEpoch: number | undefined): void {
     const known = this.#known.get(topic);
     if (known === undefined) return;
@@ -107,27 +120,52 @@ export class PartitionCounts {
   }
 
   /**
-   * Runs an append with the numbers of its topics, synchronously if they are known. If the server lacks
-   * a partition, it runs once more with new numbers.
+   * Runs an append with the numbers of its topics, synchronously if they are known. The append states
+   * them. If the server refuses it because one is outdated, it runs again with new numbers.
    */
   async appendWith<T>(
     targets: readonly RequestedTarget[],
     signal: AbortSignal | undefined,
     append: (counts: readonly number[]) => Promise<T>,
   ): Promise<T> {
-    const ask = (): Promise<number[]> =>
-      Promise.all(
-        targets.map(async (each) => this.known(each.log) ?? this.forAppend(each, signal)),
-      );
-    const known = targets.map(({ log }) => this.known(log));
-    try {
-      return await append(known.every((count) => count !== undefined) ? known : await ask());
-    } catch (error) {
-      const isOutdated = isUnknown(error) && error.notAppended && known.some(Boolean);
-      if (!isOutdated) throw error;
-      for (const { log } of targets) this.#known.delete(log);
-      return append(await ask());
+    const serial = this.#appendsCount++;
+    const only = targets.length === 1 ? targets[0] : undefined;
+    for (let attempt = 1; ; attempt++) {
+      const known = targets.map(({ log }) => this.known(log));
+      const counts = known.every((count) => count !== undefined)
+        ? known
+        : await Promise.all(
+            targets.map(async (each) => this.known(each.log) ?? this.forAppend(each, signal)),
+          );
+      let count = counts[0] as number;
+      const turn = only && this.#order.enter(only.log, count, serial, signal);
+      if (turn !== undefined) count = await turn;
+      try {
+        return await append(turn === undefined ? counts : [count]);
+      } catch (error) {
+        if (!isUnknown(error) || !error.notAppended || attempt === placementsMax) throw error;
+        if (!this.#learnFrom(error, targets, attempt === 1 && known.some(Boolean))) throw error;
+      } finally {
+        if (only !== undefined) this.#order.leave(only.log);
+      }
     }
+  }
+
+  /** Returns whether an attempt with other numbers can succeed after this refusal. */
+  #learnFrom(
+    error: ProglogError,
+    targets: readonly RequestedTarget[],
+    wasCached: boolean,
+  ): boolean {
+    for (const { log } of targets) {
+      const count = partitionCountIn(error, log);
+      if (count === undefined) continue;
+      if (count !== this.known(log)) this.set(log, count);
+      return true;
+    }
+    // The topic is missing, or a server up to version 0.3.0 lacks the partition.
+    if (wasCached) for (const { log } of targets) this.#known.delete(log);
+    return wasCached;
   }
 
   /** Asks for the number. Stale reads also work without a leader, with the number of one server. */

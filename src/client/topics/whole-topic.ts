@@ -80,7 +80,7 @@ export class WholeTopic {
     return this.#calls.counts.appendWith([this.#target], signal, async ([count = 1]) => {
       const { key } = record;
       const partition = key ? partitionOfKey(key, count) : this.#keylessTurn++ % count;
-      const topic = new Topic(this.#calls, { log, partition, create });
+      const topic = new Topic(this.#calls, { log, partition, create, partitionCount: count });
       const { offset, term, timestampMs, duplicate } = await topic.produce(record, { signal });
       return { partition, offset, term, timestampMs, duplicate };
     });

@@ -53,7 +53,7 @@ import type {
 } from "./proposals.ts";
 import type { Refusals } from "./refusals.ts";
 import type { TopicCreators } from "./topic-creators.ts";
-import { levelOf, TopicRules } from "./topic-rules.ts";
+import { levelOf, misplacement, TopicRules } from "./topic-rules.ts";
 import type { CleanupContent, OlderServers } from "./topic-rules.ts";
 
 /** Creating a topic takes as long as this number of appends, and turns should be short. */
@@ -168,7 +168,8 @@ export class Decider {
       if (created === undefined) return;
       count += created * PROPOSALS_PER_TOPIC;
       const partition =
-        head.to && this.#topics.partitionFor(head.to, head.subject, round.admission);
+        head.to &&
+        this.#topics.partitionFor(head.to, head.subject, round.admission, head.stamp !== undefined);
       if (partition instanceof ProglogError) {
         this.#queue.shift();
         count += 1;
@@ -485,7 +486,9 @@ export class Decider {
       return error === undefined ? known : { kind: "refuse", error };
     });
     if (decision.kind === "append" && stamp !== undefined && partition !== undefined) {
-      const error = this.#producers.reserve(stamp, partition, round.appendedAt);
+      const error =
+        misplacement(proposal.to, partition.topic.partitions.length) ??
+        this.#producers.reserve(stamp, partition, round.appendedAt);
       if (error !== undefined) return { kind: "refuse", error, waitIndex: tail.lastIndex };
     }
     if (decision.kind !== "repeat" || stamp === undefined) return decision;

@@ -205,7 +205,12 @@ export class Proposal {
 
 /** Whether two appends are for the same partition. */
 export function isSameTarget(a: AppendTarget | undefined, b: AppendTarget | undefined): boolean {
-  return a === b || (a?.topic === b?.topic && a?.partition === b?.partition);
+  return (
+    a === b ||
+    (a?.topic === b?.topic &&
+      a?.partition === b?.partition &&
+      a?.partitionCount === b?.partitionCount)
+  );
 }
 
 /** The size of a content as used by all limits. */

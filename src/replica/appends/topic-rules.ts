@@ -4,6 +4,7 @@ import {
   CONSUMERS_TOPIC,
   CONSUMERS_TOPIC_SETTINGS,
   isInternalName,
+  otherPartitionCount,
   ProglogError,
   TOPICS_LEVEL,
   TRANSACTIONS_LEVEL,
@@ -59,17 +60,22 @@ export class TopicRules {
 
   /**
    * The partition for an append, or the reason to refuse it. `admission` is the reason to refuse new
-   * data, if there is one.
+   * data, if there is one. The number of partitions of a batch that `mayRepeat` an earlier one is
+   * not checked: call `misplacement` once it is known to be new.
    */
   partitionFor(
     to: AppendTarget,
     subject: string | undefined,
     admission?: ProglogError,
+    mayRepeat = false,
   ): Partition | ProglogError {
     const { topics } = this.#deps.log;
     const topic = topics.named(to.topic);
     if (topic !== undefined) {
-      return topic.partitions[to.partition] ?? unknownPartition(to, topic.partitions.length);
+      const partition = topic.partitions[to.partition];
+      if (mayRepeat && partition !== undefined) return partition;
+      const count = topic.partitions.length;
+      return misplacement(to, count) ?? partition ?? unknownPartition(to, count);
     }
     if (to.create === true) {
       const created = admission ?? this.#creation(to.topic, subject);
@@ -91,8 +97,11 @@ export class TopicRules {
     const names = new Set<string>();
     for (const each of targets) if (each?.create === true) names.add(each.topic);
     // A new topic has only partition 0, so an append to another one is refused, and creates nothing.
-    for (const each of targets)
-      if (each !== undefined && each.partition !== 0) names.delete(each.topic);
+    // If keys chose the partition, the refusal names the new number, and they are placed again.
+    for (const each of targets) {
+      if (each === undefined || each.partitionCount !== undefined) continue;
+      if (each.partition !== 0) names.delete(each.topic);
+    }
     for (const name of names) {
       if (this.#deps.log.topics.named(name) !== undefined) continue;
       const created = this.#creation(name, subject);
@@ -171,6 +180,15 @@ export class TopicRules {
     const refusal = this.refusalOf(level);
     if (refusal !== undefined) throw refusal;
   }
+}
+
+/** The reason to refuse keys that were placed for another number of partitions, if they were. */
+export function misplacement(
+  to: AppendTarget | undefined,
+  count: number,
+): ProglogError | undefined {
+  if (to?.partitionCount === undefined || to.partitionCount === count) return undefined;
+  return otherPartitionCount(to.topic, to.partitionCount, count);
 }
 
 /** The feature level that a log needs for a change. */

@@ -10,6 +10,7 @@ import {
   encodeForwardResults,
   encodeTargetedBatches,
   forwardedBytes,
+  withoutPartitionCounts,
 } from "./codec.ts";
 import type { ForwardedAppend, ForwardRequest, ForwardResult } from "./codec.ts";
 
@@ -104,4 +105,26 @@ test("truncated bytes, extra bytes and numbers above 2^53 are rejected", () => {
   assert.throws(() => decodeForwardRequest(Uint8Array.of(...REQUEST_BYTES, 0)), MALFORMED);
   assert.throws(() => decodeForwardRequest(REQUEST_BYTES.with(6, 0x20)), MALFORMED);
   assert.throws(() => decodeForwardResults(Uint8Array.of(5), 1), MALFORMED);
+});
+
+test("the number of partitions is forwarded, and left out for an older leader", () => {
+  const plain = { topic: "orders", partition: 2, create: true };
+  const body = Uint8Array.of(1, 2, 3);
+  const appendsTo = (to: typeof plain): ForwardedAppend[] => {
+    const fields = { subject: "", expectedOffset: undefined, stamp: undefined, stream: undefined };
+    return [
+      { ...fields, kind: "batch", to, body },
+      { ...fields, kind: "batches", body: encodeTargetedBatches([{ to, batch: body }]) },
+    ];
+  };
+  const encoded = (appends: ForwardedAppend[]): Uint8Array =>
+    encodeForwardRequest({ term: 1, timeoutMs: 1, appends });
+  const counted = { ...plain, partitionCount: 5 };
+  const [one, several] = decodeForwardRequest(encoded(appendsTo(counted))).appends;
+  assert.deepEqual(one?.to, counted);
+  assert.deepEqual(decodeTargetedBatches(several?.body ?? body)[0]?.to, counted);
+  assert.deepEqual(
+    encoded(appendsTo(counted).map(withoutPartitionCounts)),
+    encoded(appendsTo(plain)),
+  );
 });

@@ -7,7 +7,8 @@
  * u64, epoch u32, sequence u32) · stream (id u64, position u64) · trace (length u16, a W3C
  * `traceparent`) · target · body (length u32). The body is a batch, a producer name, or for an append
  * to several topics: for each batch a target · has expected offset u8 · expected offset u64 · batch
- * (length u32). A target is: topic (length u16) · partition u32 · create u8.
+ * (length u32). A target is: topic (length u16) · partition u32 · flags u8 (1: create,
+ * 2: a partition count u32 follows, only for leaders with `PLACEMENT_LEVEL`).
  *
  * Response, for each append in the same order: 0 u8 · base offset u64 · records u32 · term u64 ·
  * timestamp u64 · duplicate u8; or 1 u8 · producer id u64 · epoch u32; or 2 u8 · length u32 · error
@@ -20,6 +21,7 @@ import {
   FieldReader,
   FieldWriter,
   ProglogError,
+  withFields,
 } from "../../base/index.ts";
 import type {
   AppendAnswer,
@@ -68,6 +70,7 @@ const HEAD_BYTES = 16;
 /** The maximum size of the fields before a body, without the subject. */
 const APPEND_HEAD_BYTES_MAX = 105;
 const FLAG = { expectedOffset: 1, stamp: 2, stream: 4, trace: 8, to: 16 } as const;
+const TARGET_FLAG = { create: 1, partitionCount: 2 } as const;
 /**
  * Only the leader checks the name of a topic, so it can have any length here. With one character more than a name may
  * have, the leader rejects it as it would reject the whole name.
@@ -176,6 +179,17 @@ export function decodeTargetedBatches(body: Uint8Array): TargetedBatch[] {
   return batches;
 }
 
+/** The append as a leader without `PLACEMENT_LEVEL` can read it. */
+export function withoutPartitionCounts(append: ForwardedAppend): ForwardedAppend {
+  const plain = (to: AppendTarget): AppendTarget => withFields(to, { partitionCount: undefined });
+  if (append.to?.partitionCount !== undefined) return withFields(append, { to: plain(append.to) });
+  if (append.kind !== "batches") return append;
+  const batches = decodeTargetedBatches(append.body).map((each) =>
+    withFields(each, { to: plain(each.to) }),
+  );
+  return withFields(append, { body: encodeTargetedBatches(batches) });
+}
+
 export function encodeForwardResults(results: readonly ForwardResult[]): Uint8Array {
   const errors = results.map((result) =>
     result.kind === "failed" ? errorBytes(result.error) : undefined,
@@ -260,17 +274,29 @@ function errorBytes(error: ProglogError): Uint8Array {
 
 /** The maximum size of a target. */
 function targetBytes({ topic }: AppendTarget): number {
-  return 7 + 3 * Math.min(topic.length, TOPIC_CHARS_SENT_MAX);
+  return 11 + 3 * Math.min(topic.length, TOPIC_CHARS_SENT_MAX);
 }
 
-function writeTarget(writer: FieldWriter, { topic, partition, create }: AppendTarget): void {
+function writeTarget(
+  writer: FieldWriter,
+  { topic, partition, create, partitionCount }: AppendTarget,
+): void {
   writer.shortText(topic.slice(0, TOPIC_CHARS_SENT_MAX));
   writer.u32(partition);
-  writer.u8(create === true ? 1 : 0);
+  writer.u8(
+    (create === true ? TARGET_FLAG.create : 0) |
+      (partitionCount === undefined ? 0 : TARGET_FLAG.partitionCount),
+  );
+  if (partitionCount !== undefined) writer.u32(partitionCount);
 }
 
 function readTarget(reader: FieldReader): AppendTarget {
-  return { topic: reader.shortText(), partition: reader.u32(), create: reader.u8() === 1 };
+  const topic = reader.shortText();
+  const partition = reader.u32();
+  const flags = reader.u8();
+  const create = (flags & TARGET_FLAG.create) !== 0;
+  if ((flags & TARGET_FLAG.partitionCount) === 0) return { topic, partition, create };
+  return { topic, partition, create, partitionCount: reader.u32() };
 }
 
 function malformed(): ProglogError {

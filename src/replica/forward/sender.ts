@@ -35,6 +35,7 @@ import {
   encodeForwardRequest,
   encodeTargetedBatches,
   forwardedBytes,
+  withoutPartitionCounts,
 } from "./codec.ts";
 import type { ForwardedAppend, ForwardKind, ForwardResult } from "./codec.ts";
 
@@ -58,6 +59,8 @@ export interface LocalAppends {
   ): Promise<ProducerIdentity>;
   /** The error for requests to a server that is not the leader. */
   notLeader(): ProglogError;
+  /** Whether the leader can read `partitionCount` of a target. */
+  readonly isPlacementChecked?: boolean;
 }
 
 /**
@@ -352,8 +355,13 @@ export class Forwarder {
     const spans = carried.map(({ options }) =>
       options.span?.child("log.forward", { leader: leader.name }),
     );
+    const isOlder = this.#local.isPlacementChecked !== true;
     const appends = carried.map(({ append, session }, at) =>
-      placed(append, session?.route, spans[at]?.traceparent),
+      placed(
+        isOlder ? withoutPartitionCounts(append) : append,
+        session?.route,
+        spans[at]?.traceparent,
+      ),
     );
     observer.count("appends_forwarded_total", carried.length);
     this.#calls += 1;

@@ -4,7 +4,7 @@ import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
 import { ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import type { PartitionReader, Topics } from "../topics.ts";
-import { partitionerOf } from "../whole-topic.ts";
+import { partitionCountFor } from "../whole-topic.ts";
 import type { RecordFormat } from "./page.ts";
 import { Tails } from "./tails.ts";
 import { TopicStream } from "./topic-stream.ts";
@@ -95,7 +95,7 @@ test("streams of whole topics take only their share of the places", async () => 
   assert.throws(() => tails.takeShare(1), { code: "RESOURCE_EXHAUSTED" });
 });
 
-test("a follower catches up before it chooses partitions", async () => {
+test("a follower of an older leader catches up before it chooses partitions", async () => {
   for (const known of [undefined, { partitionCount: 1 }]) {
     let topic = known;
     const follower = {
@@ -105,7 +105,6 @@ test("a follower catches up before it chooses partitions", async () => {
       partition: () => ({}),
     } as unknown as Topics;
     const to = { topic: "orders", partition: 0, create: true };
-    const partitionOf = await partitionerOf(follower, to, new AbortController().signal);
-    assert.equal(partitionOf(Buffer.from("a")), 4);
+    assert.equal(await partitionCountFor(follower, to, new AbortController().signal), 8);
   }
 });
