@@ -1,4 +1,10 @@
-import { batchEndOffset, batchHasGaps, DEFAULT_TOPIC, readBatchHeader } from "../base/index.ts";
+import {
+  batchEndOffset,
+  batchHasGaps,
+  DEFAULT_TOPIC,
+  MAY_BE_INCOMPLETE,
+  readBatchHeader,
+} from "../base/index.ts";
 import type { Offsets, Topic } from "../client/index.ts";
 import { openBatch } from "../compression/index.ts";
 
@@ -42,15 +48,18 @@ async function runsIn(
     if (last?.to === run.from) last.to = run.to;
     else runs.push(run);
   };
-  for await (const batches of log.batches({ from, limit: to - from, minOffset: to - 1, signal })) {
+  const range = { from, limit: to - from, minOffset: to - 1, signal, ...MAY_BE_INCOMPLETE };
+  for await (const batches of log.batches(range)) {
     for (const batch of batches) {
       const { baseOffset, recordCount } = readBatchHeader(batch);
       if (baseOffset >= to) return runs;
-      if (recordCount > 0 && batchHasGaps(batch)) {
-        const cursor = await openBatch(batch);
-        while (cursor.next()) add(cursor.offset, cursor.offset + 1);
-      } else if (recordCount > 0) add(baseOffset, batchEndOffset(batch));
-      if (batchEndOffset(batch) >= to) return runs;
+      if (recordCount === 0) continue;
+      if (!batchHasGaps(batch)) {
+        add(baseOffset, batchEndOffset(batch));
+        continue;
+      }
+      const cursor = await openBatch(batch);
+      while (cursor.next()) add(cursor.offset, cursor.offset + 1);
     }
   }
   return runs;

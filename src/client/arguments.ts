@@ -60,7 +60,9 @@ export function ownTopic({ topic, log }: ConnectOptions): string {
 }
 
 /** Throws `INVALID_ARGUMENT` for invalid options of a range. */
-export function checkRecords({ from, limit, minOffset }: RecordsOptions): void {
+export function checkRecords({ from, limit, minOffset, onIncomplete }: RecordsOptions): void {
+  if (onIncomplete !== undefined && typeof onIncomplete !== "function")
+    throw invalid('"onIncomplete" must be a function');
   if (minOffset !== undefined) checkOffset(minOffset, "minOffset");
   if (limit !== undefined && !(limit >= 0))
     throw invalid(`"limit" must be a number from 0 on, not ${limit}`);

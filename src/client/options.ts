@@ -1,4 +1,5 @@
 import type { ChannelCredentials } from "@grpc/grpc-js";
+import type { IncompleteOptions } from "../base/index.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import type { RetryPolicy } from "./retry.ts";
@@ -63,7 +64,7 @@ export interface OffsetsOptions extends CallOptions, Pick<ReadOptions, "consiste
  */
 export type Position = number | "start" | "end" | Date;
 
-export interface RecordsOptions extends ReadOptions {
+export interface RecordsOptions extends ReadOptions, IncompleteOptions {
   /** Default: `start`. */
   readonly from?: Position | undefined;
   /**

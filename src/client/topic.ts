@@ -58,6 +58,7 @@ const RECORDS_OPTIONS: Readonly<Record<keyof RecordsOptions, true>> = {
   follow: true,
   limit: true,
   closeSignal: true,
+  onIncomplete: true,
   ...READ_OPTIONS,
 };
 export const OFFSETS_OPTIONS: Readonly<Record<keyof OffsetsOptions, true>> = {

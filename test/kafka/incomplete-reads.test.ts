@@ -1,7 +1,7 @@
 /** Reads that end before an open transaction say so, but only if they lack committed records. */
 import assert from "node:assert/strict";
 import { test, type TestContext } from "node:test";
-import type { IncompleteRead } from "../../src/base/index.ts";
+import { type IncompleteRead, MAY_BE_INCOMPLETE } from "../../src/base/index.ts";
 import { connect as connectPage } from "../../src/browser/index.ts";
 import { startTestServer } from "../../src/testing/index.ts";
 import { KafkaClient } from "../support/kafka-client.ts";
@@ -30,7 +30,7 @@ async function start(t: TestContext) {
   t.mock.method(console, "warn", (text: string) => warnings.push(text));
   const cli = (...args: string[]) => runCli([...args, "--address", server.address]);
   const [node, page] = [server.client(), connectPage(server.httpUrl)];
-  return { server, producer, append, warnings, cli, node, page };
+  return { server, kafka, producer, append, warnings, cli, node, page };
 }
 
 async function drain(items: AsyncIterable<unknown>): Promise<void> {
@@ -74,6 +74,43 @@ test("each kind of read warns every time that it lacks committed records", async
   await expect(0);
 });
 
+test("a later transaction counts only after its commit, also for a read by time", async (t) => {
+  const { kafka, node, page } = await start(t);
+  const later = await RawProducer.start(kafka, "later");
+  const from = new Date();
+  const lacking = async (): Promise<string[]> => {
+    const ends: string[] = [];
+    const onIncomplete = ({ heldBack }: IncompleteRead) => ends.push(`to ${heldBack[0]?.to}`);
+    for (const topic of [node.topic(TOPIC, ALL), page.topic(TOPIC, ALL)]) {
+      await drain(topic.records({ from, onIncomplete }));
+      await drain(topic.search({ from, onIncomplete }));
+    }
+    return ends;
+  };
+  await later.send("aborted");
+  assert.equal(await later.end("abort"), 0);
+  await later.send("committed");
+  assert.deepEqual(await lacking(), []);
+  assert.equal(await later.end("commit"), 0);
+  assert.deepEqual(await lacking(), ["to 5", "to 5", "to 5", "to 5"]);
+});
+
+test("a table is loaded only when it has the records behind the transaction", async (t) => {
+  const { server, producer, warnings, node, page } = await start(t);
+  await server.client().topic(TOPIC, FIRST).produce({ key: "behind", value: "1" });
+  const options = { onError: () => undefined };
+  const sizes = [node, page].map(async (client) => {
+    await using table = await client.topic(TOPIC, ALL).table(options);
+    return table.size;
+  });
+  // A table that did not wait would have been loaded in the time of these reads.
+  for (const client of [node, page, node, page]) {
+    await drain(client.topic(TOPIC, ALL).records(MAY_BE_INCOMPLETE));
+  }
+  assert.equal(await producer.end("abort"), 0);
+  assert.deepEqual([await Promise.all(sizes), warnings], [[1, 1], []]);
+});
+
 test("a read that has all that it asked for does not warn", async (t) => {
   const { append, warnings, node, page } = await start(t);
   await append("behind");
@@ -105,8 +142,11 @@ test("onIncomplete replaces the warning, and can let the read fail", async (t) =
     reads.push(topic.search({ onIncomplete }));
     reads.push(topic.consumer("strict", { follow: false, onIncomplete }));
   }
-  reads.push(page.topic(TOPIC, FIRST).records({ onIncomplete }));
-  reads.push(page.topic(TOPIC, ALL).records({ onIncomplete }));
+  for (const client of [node, page]) {
+    reads.push(client.topic(TOPIC, FIRST).records({ onIncomplete }));
+    reads.push(client.topic(TOPIC, ALL).records({ onIncomplete }));
+  }
+  reads.push(node.topic(TOPIC, FIRST).batches({ onIncomplete }));
   for (const read of reads) await assert.rejects(drain(read), { message });
   assert.deepEqual(warnings, []);
 });
@@ -130,16 +170,19 @@ test("an answer over HTTP has a header if it lacks committed records", async (t)
 });
 
 test("commands warn of an incomplete read, and name the transaction", async (t) => {
-  const { producer, append, cli } = await start(t);
+  const { producer, append, warnings, cli } = await start(t);
   await append("behind");
   for (const flags of [
     ["--group", "export"],
     ["--search", "be", "-p", "0"],
+    ["--stale", "--last", "5", "-p", "0"],
   ]) {
     const { code, stdout, stderr } = await cli("consume", TOPIC, ...flags);
     assert.deepEqual([code, stdout], [0, "before\n"]);
     assert.match(stderr, HELD);
   }
+  const { stderr } = await cli("consume", TOPIC, "--stale", "--last", "1", "-p", "all", "--json");
+  assert.match((JSON.parse(stderr) as { warning: string }).warning, HELD);
   assert.equal((await cli("consume", TOPIC, "--group", "one", "--limit", "1")).stderr, "");
   const subjects = [
     ["topic", "describe", TOPIC],
@@ -151,6 +194,7 @@ test("commands warn of an incomplete read, and name the transaction", async (t) 
     const json = (await cli(...subject, "--json")).stdout;
     assert.match(json, /"open_transactions":.*"stable":1.*"transactional_id":"transfer"/);
   }
+  assert.deepEqual(warnings, []);
   assert.equal(await producer.end("commit"), 0);
   for (const subject of subjects)
     assert.doesNotMatch((await cli(...subject)).stdout, /transaction/);

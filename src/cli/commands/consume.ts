@@ -59,7 +59,7 @@ interface ConsumeOptions extends ClientOptions, PartitionsChoice {
 }
 
 /** What all partitions are read with. */
-type Reading = Pick<RecordsOptions, "follow" | "limit" | "consistency"> & {
+type Reading = Pick<RecordsOptions, "follow" | "limit" | "consistency" | "onIncomplete"> & {
   readonly signal: AbortSignal;
 };
 
@@ -191,7 +191,13 @@ async function consume(
   const { topic = DEFAULT_TOPIC, partition, follow = false, limit = Infinity } = options;
   // The output may be a backup, so it must be complete even if the server is behind the leader.
   const consistency = follow || options.stale === true ? "stale" : "linearizable";
-  const reading: Reading = { follow, limit, signal, consistency };
+  const reading: Reading = {
+    follow,
+    limit,
+    signal,
+    consistency,
+    onIncomplete: ({ message }) => notice(context, message),
+  };
   const isWhole = partition === ALL_PARTITIONS;
   const print = printerOf(out, format, options.keySeparator, isWhole ? topic : undefined);
   const address = addressOf(context, options);
@@ -288,15 +294,7 @@ async function* matches(
   reading: Reading,
 ): AsyncGenerator<LogRecord & { readonly partition: number }, void, undefined> {
   if (reading.limit === 0) return;
-  const pages = log.search({
-    ...reading,
-    from,
-    text,
-    ignoreCase,
-    fields,
-    onIncomplete: ({ message }) => notice(context, message),
-  });
-  for await (const page of pages) {
+  for await (const page of log.search({ ...reading, from, text, ignoreCase, fields })) {
     if (page.deleted > 0) {
       notice(context, `${page.deleted} records were deleted before the search reached them`);
     }

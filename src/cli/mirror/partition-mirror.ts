@@ -6,6 +6,7 @@ import {
   checkBatchChecksum,
   DEFAULT_TOPIC,
   gapBatch,
+  MAY_BE_INCOMPLETE,
   portableBatch,
   ProglogError,
   readBatchHeader,
@@ -93,7 +94,9 @@ export class PartitionMirror {
       while (taken < end)
         await addPiece(gapBatch(0, Math.min(end - taken, limits.batchRecordsMax)));
     };
-    for await (const batches of source.batches({ ...options, from: taken, signal: stop.signal })) {
+    // A copy that must be complete waits for open transactions, and any other is repeated.
+    const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
+    for await (const batches of source.batches(range)) {
       // Otherwise, each transaction would cost two round trips.
       const hasGaps = batches.some(batchHasGaps);
       for (const batch of batches) {

@@ -4,11 +4,12 @@ import {
   BATCH_ATTRIBUTES,
   compactedEndOf,
   DEFAULT_TOPIC,
+  MAY_BE_INCOMPLETE,
   ProglogError,
   readBatchHeader,
 } from "../../base/index.ts";
 import type { TopicInfo } from "../../base/index.ts";
-import type { Client, LogRecord, RecordInput, Topic } from "../../client/index.ts";
+import type { Client, LogRecord, RecordInput, RecordsOptions, Topic } from "../../client/index.ts";
 import { toAppend } from "../copied-record.ts";
 import { notice } from "../output/notice.ts";
 import { offsetsInWords } from "../output/offsets.ts";
@@ -113,8 +114,7 @@ async function readIfThere(
   signal: AbortSignal,
 ): Promise<LogRecord | null | undefined> {
   try {
-    // `minOffset` waits for a server that is behind.
-    const records = client.records({ from: offset, limit: 1, minOffset: offset, signal });
+    const records = client.records(oneRecord(offset, signal));
     for await (const record of records) return record.offset === offset ? record : null;
     return null;
   } catch (error) {
@@ -122,6 +122,11 @@ async function readIfThere(
     if (code !== "OFFSET_OUT_OF_RANGE" && code !== "DATA_LOSS") throw error;
   }
   return undefined;
+}
+
+/** `minOffset` waits for a server that is behind. */
+function oneRecord(offset: number, signal: AbortSignal): RecordsOptions {
+  return { from: offset, limit: 1, minOffset: offset, signal, ...MAY_BE_INCOMPLETE };
 }
 
 /** It may have been erased after it was copied. */
@@ -135,7 +140,7 @@ function hasSameContent(copy: LogRecord, { key, value, headers }: LogRecord): bo
 
 /** Whether the server replaced the time of a record. Its batch tells, because the topic's setting can change. */
 async function hasAppendTime(log: Topic, offset: number, signal: AbortSignal): Promise<boolean> {
-  for await (const [batch] of log.batches({ from: offset, limit: 1, minOffset: offset, signal })) {
+  for await (const [batch] of log.batches(oneRecord(offset, signal))) {
     if (batch === undefined) continue;
     return (readBatchHeader(batch).attributes & BATCH_ATTRIBUTES.logAppendTime) !== 0;
   }

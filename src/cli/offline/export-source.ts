@@ -7,6 +7,7 @@ import {
   DEFAULT_TOPIC,
   hasErasedRecords,
   isTransactionalBatch,
+  MAY_BE_INCOMPLETE,
   offsetOutOfRange,
   portableBatch,
   ProglogError,
@@ -251,7 +252,7 @@ export class ClusterSource implements ExportSource {
   async #writeRecords({ topic, partition, from, end }: PartitionRange): Promise<number> {
     const { out, signal } = this.#context;
     if (from === end) return 0;
-    const range = { from, limit: end - from, minOffset: end - 1, signal };
+    const range = { from, limit: end - from, minOffset: end - 1, signal, ...MAY_BE_INCOMPLETE };
     let count = 0;
     for await (const record of this.#client.topic(topic, { partition }).records(range)) {
       if (record.offset >= end) break;

@@ -117,7 +117,7 @@ export class PartitionReader implements TopicPartition {
   }
 
   /** Converts a position to offsets. Calls the server only if necessary. */
-  async resolve(options: RecordsOptions & IncompleteOptions): Promise<ResolvedRange> {
+  async resolve(options: RecordsOptions): Promise<ResolvedRange> {
     checkRecords(options);
     const { from = "start", follow = false, onIncomplete } = options;
     if (typeof from === "number" && follow) {

@@ -2,7 +2,6 @@ import { setTimeout as sleep } from "node:timers/promises";
 import {
   batchEndOffset,
   Deque,
-  type IncompleteOptions,
   ProglogError,
   reportIncomplete,
   type TopicInfo,
@@ -59,7 +58,7 @@ type Step = () => Message | undefined;
 export class TopicReader {
   readonly #calls: Calls;
   readonly #topic: string;
-  readonly #options: TopicRecordsOptions & IncompleteOptions;
+  readonly #options: TopicRecordsOptions;
   readonly #stop = new AbortController();
   readonly #partitions: Partition[] = [];
   readonly #waiting = new Deque<Partition>();
@@ -125,9 +124,9 @@ export class TopicReader {
   }
 
   async #begin(): Promise<void> {
-    const { from = "start", limit, consistency } = this.#options;
+    const { from = "start", limit, consistency, onIncomplete } = this.#options;
     checkFrom(from);
-    checkRecords({ limit });
+    checkRecords({ limit, onIncomplete });
     const log = this.#topic;
     const options = { consistency, signal: this.#stop.signal };
     // The epoch comes first: if it still holds afterwards, the number is of the same topic.

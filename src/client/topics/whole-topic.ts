@@ -44,6 +44,7 @@ const RECORDS_OPTIONS: Readonly<Record<keyof TopicRecordsOptions, true>> = {
   follow: true,
   limit: true,
   closeSignal: true,
+  onIncomplete: true,
   signal: true,
   consistency: true,
 };
