@@ -108,6 +108,7 @@ export type * from "./table/types.ts";
 export { TableUsage } from "./table-usage.ts";
 export * from "./input/text.ts";
 export * from "./topic.ts";
+export * from "./retention.ts";
 export * from "./transactions.ts";
 export * from "./compaction/settings.ts";
 export {

@@ -1,6 +1,7 @@
 import { ProglogError } from "./errors.ts";
 import { nearest } from "./input/nearest.ts";
 import { batchBytesMax, segmentBytesMax, topicSettingsBytesMax } from "./limits.ts";
+import { isUnlimited, zeroDeletesAll, zeroRetentions } from "./retention.ts";
 import type { TopicSettings } from "./topic.ts";
 
 /** The partitions of a new topic, unless its creator states their number. */
@@ -102,6 +103,11 @@ const integer =
     return number !== undefined && number >= min ? String(number) : undefined;
   };
 
+const orUnlimited =
+  (parse: EffectiveSetting["parse"]) =>
+  (value: string): string | undefined =>
+    isUnlimited(value) ? "-1" : parse(value);
+
 const within =
   (min: number, max: number) =>
   (parsed: string): string =>
@@ -174,20 +180,20 @@ export const COMPACTION_SETTINGS: Readonly<Record<CompactionSettingName, Effecti
   },
 };
 
-/** The settings with an effect, and what they accept, which is what Kafka accepts. */
+/** The settings with an effect, and what they accept, which is what Kafka accepts, and `unlimited`. */
 export const EFFECTIVE_SETTINGS: Readonly<Record<EffectiveSettingName, EffectiveSetting>> = {
   "retention.ms": {
     type: "long",
     fallback: "-1",
-    parse: integer(64, -1),
-    what: "a number of milliseconds, or -1 to keep records for ever",
+    parse: orUnlimited(integer(64, -1)),
+    what: "a number of milliseconds, or -1 or unlimited to keep records for ever",
     substitute: within(-1, Number.MAX_SAFE_INTEGER),
   },
   "retention.bytes": {
     type: "long",
     fallback: "-1",
-    parse: integer(64),
-    what: "a number of bytes, or -1 to keep everything",
+    parse: orUnlimited(integer(64)),
+    what: "a number of bytes, or -1 or unlimited to keep everything",
     substitute: within(-1, Number.MAX_SAFE_INTEGER),
   },
   "max.message.bytes": {
@@ -367,15 +373,27 @@ export function unknownTopicSetting(
   return `there is no setting "${name}" of a topic${hint}`;
 }
 
-/** One sentence for each setting that is only stored. An empty value removes a setting, and has none. */
-export function topicSettingNotices(settings: TopicSettings): string[] {
-  const notices = Object.entries(settings)
+/**
+ * A warning for a retention of 0, and for each setting that is only stored, up to `storedMax` of these.
+ * An empty value removes a setting, and has none.
+ */
+export function topicSettingNotices(
+  settings: TopicSettings,
+  topic?: string,
+  storedMax = Infinity,
+): string[] {
+  const stored = Object.entries(settings)
     .filter(([name, value]) => value !== "" && !BY_NAME.has(name))
+    .slice(0, storedMax)
     .map(([name]) =>
       KNOWN_NAMES.has(name)
         ? `Kafka's setting ${name} is stored, and has no effect here`
         : `${unknownTopicSetting(name)}: it is stored, and has no effect`,
     );
+  const notices = [
+    ...zeroRetentions(settings).map((name) => zeroDeletesAll(name, topic)),
+    ...stored,
+  ];
   if (!settings["cleanup.policy"] || allowsDeletion(settings) || hasCompactPolicy(settings))
     return notices;
   return [...notices, "with an empty cleanup.policy all records are kept: there is no retention"];

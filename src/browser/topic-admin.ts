@@ -1,13 +1,16 @@
 /** Creates, changes, describes and deletes topics. */
 import {
   checkTopicName,
+  isUnlimited,
   type PartitionCompaction,
   ProglogError,
+  type RetentionLimit,
   type TopicInfo,
   topicSettingNotices,
   type TopicTotals,
   type TopicTotalsPage,
   unknownOptions,
+  withNumericRetention,
 } from "../base/index.ts";
 import { answerOf, type PageOptions, pagePath } from "./answers.ts";
 import { bodyOf, type Endpoint, type SignalOptions } from "./endpoint.ts";
@@ -16,9 +19,13 @@ import { asObject, type Json, unreadable } from "./record-json.ts";
 export interface ChangeTopicOptions extends SignalOptions {
   /** The number of partitions; it cannot decrease. Default for a new topic: 1. */
   readonly partitions?: number | undefined;
-  /** The age and the size of a partition beyond which records are deleted; `Infinity`: no limit. */
+  /**
+   * The age and the size of a partition beyond which records are deleted. `"unlimited"` removes a
+   * limit; 0 deletes all records, as in Kafka.
+   */
   readonly retention?:
-    { readonly ms?: number | undefined; readonly bytes?: number | undefined } | undefined;
+    | { readonly ms?: RetentionLimit | undefined; readonly bytes?: RetentionLimit | undefined }
+    | undefined;
   /** With Kafka's names, such as `cleanup.policy`. */
   readonly settings?: TopicInfo["settings"] | undefined;
 }
@@ -45,10 +52,10 @@ export async function createTopic(
   options: CreateTopicOptions,
 ): Promise<{ readonly created: boolean }> {
   refuseUnknownOptions("createTopic()", options, OF_CREATION);
-  const { partitions, retention, settings, ifMissing, signal } = options;
-  const body = toJson({ partitions, retention, settings, if_missing: ifMissing });
+  const { ifMissing, signal } = options;
+  const body = toJson(options, { if_missing: ifMissing });
   const { created } = await endpoint.post(pathOf("/v1/topics", name), body, signal);
-  warnOfSettings(endpoint, settings);
+  warnOfSettings(endpoint, name, options);
   return { created: created === true };
 }
 
@@ -58,14 +65,20 @@ export async function changeTopic(
   options: ChangeTopicOptions,
 ): Promise<void> {
   refuseUnknownOptions("changeTopic()", options, OF_CHANGE);
-  const { partitions, retention, settings, signal } = options;
-  const body = toJson({ partitions, retention, settings });
-  await endpoint.post(pathOf("/v1/topics/change", name), body, signal);
-  warnOfSettings(endpoint, settings);
+  await endpoint.post(pathOf("/v1/topics/change", name), toJson(options), options.signal);
+  warnOfSettings(endpoint, name, options);
 }
 
-function warnOfSettings(endpoint: Endpoint, settings: TopicInfo["settings"] = {}): void {
-  for (const notice of topicSettingNotices(settings)) endpoint.warnings.once(notice);
+function warnOfSettings(
+  endpoint: Endpoint,
+  name: string,
+  { retention, settings }: ChangeTopicOptions,
+): void {
+  const all = { ...settings };
+  for (const [unit, limit] of Object.entries(retention ?? {})) {
+    if (limit !== undefined) all[`retention.${unit}`] = String(limit);
+  }
+  for (const notice of topicSettingNotices(all, name)) endpoint.warnings.once(notice);
 }
 
 export async function deleteTopic(
@@ -124,9 +137,17 @@ export function topicFromJson(topic: Json): TopicInfo {
   };
 }
 
-/** JSON has no `Infinity`: the API writes −1 for no limit. */
-function toJson(fields: Json): string {
-  return JSON.stringify(fields, (_, value: unknown) => (value === Infinity ? -1 : value));
+/** JSON has no `Infinity`, and a server of release 0.3.0 knows only −1 for no limit. */
+function toJson({ partitions, retention, settings }: ChangeTopicOptions, more: Json = {}): string {
+  const fields = {
+    partitions,
+    retention,
+    settings: settings && withNumericRetention(settings),
+    ...more,
+  };
+  return JSON.stringify(fields, function (this: unknown, _, value: unknown) {
+    return this === retention && isUnlimited(value) ? -1 : value;
+  });
 }
 
 function pathOf(route: string, name: string): string {

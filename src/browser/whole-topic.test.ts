@@ -86,6 +86,23 @@ describe("topics in a web page", () => {
     );
   });
 
+  test("a retention of 0 is reported, and unlimited is sent as older servers know it", async (t) => {
+    const warn = t.mock.method(console, "warn", () => undefined);
+    const sent = t.mock.fn(fetch);
+    const client = connect(server.httpUrl, { fetch: sent });
+    await client.createTopic("zero", { retention: { ms: 0, bytes: 30 } });
+    await client.changeTopic("zero", {
+      retention: { ms: "unlimited" },
+      settings: { "retention.bytes": "unlimited" },
+    });
+    assert.equal(
+      sent.mock.calls.at(-1)?.arguments[1]?.body,
+      '{"retention":{"ms":-1},"settings":{"retention.bytes":"-1"}}',
+    );
+    assert.equal(warn.mock.callCount(), 1);
+    assert.match(String(warn.mock.calls[0]?.arguments[0]), /retention\.ms=0 .* "zero" are deleted/);
+  });
+
   test("partition 0 of several and ignored fields are reported once", async (t) => {
     const warn = t.mock.method(console, "warn", () => undefined);
     await log.createTopic("several", { partitions: 2 });

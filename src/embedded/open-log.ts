@@ -3,14 +3,16 @@ import {
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
   ENTRY_TYPE,
+  isUnlimited,
   membersOf,
   offsetOutOfRange,
   ProglogError,
   stampBatch,
   systemClock,
   unknownPartition,
+  zeroKeepsAll,
 } from "../base/index.ts";
-import type { ProducerRecord } from "../base/index.ts";
+import type { ProducerRecord, RetentionLimit } from "../base/index.ts";
 import { Log, openDataDirectory, Partitions } from "../log/index.ts";
 import type { DataDirectory, LogOptions, SideState } from "../log/index.ts";
 import { EmbeddedRecords } from "./records.ts";
@@ -24,10 +26,10 @@ export interface OpenLogOptions extends Omit<
   LogOptions,
   "directory" | "state" | "initial" | "ifMissing" | "replicaId" | "salvages"
 > {
-  /** Delete old segments as long as at least this many bytes remain; 0 keeps everything. */
-  readonly retentionBytes?: number;
-  /** Delete segments whose last record is older than this; 0 keeps everything. */
-  readonly retentionMs?: number;
+  /** Delete old segments as long as at least this many bytes remain; `"unlimited"` or 0 keeps everything. */
+  readonly retentionBytes?: RetentionLimit;
+  /** Delete segments whose last record is older than this; `"unlimited"` or 0 keeps everything. */
+  readonly retentionMs?: RetentionLimit;
 }
 
 const OPTIONS: Readonly<Record<keyof OpenLogOptions, true>> = {
@@ -126,6 +128,13 @@ const noProducers: SideState = {
   },
 };
 
+/** The limit as the log stores it, where 0 is none. */
+function limitOf(options: OpenLogOptions, name: "retentionBytes" | "retentionMs"): number {
+  const limit = options[name];
+  if (limit === 0) warnings.once(zeroKeepsAll(`the option ${name} of openLog()`));
+  return limit === undefined || isUnlimited(limit) ? 0 : Number(limit);
+}
+
 function hasProducers(): ProglogError {
   const message = "this log has idempotent producers; only a server can write to it";
   return new ProglogError("CONFIGURATION", message);
@@ -149,8 +158,10 @@ export class EmbeddedLog extends EmbeddedRecords implements AsyncDisposable {
     this.#data = data;
     this.#log = log;
     this.#writer = writer;
-    const { retentionBytes = 0, retentionMs = 0 } = options;
-    this.#retention = new EmbeddedRetention(writer, { retentionBytes, retentionMs });
+    this.#retention = new EmbeddedRetention(writer, {
+      retentionBytes: limitOf(options, "retentionBytes"),
+      retentionMs: limitOf(options, "retentionMs"),
+    });
     this.#topics = new EmbeddedTopics(writer, this.#retention, partitions);
     this.#retention.schedule();
   }

@@ -10,6 +10,7 @@ import {
   stampAppendTime,
   stampBatch,
   TOPICS_LEVEL,
+  topicSettingNotices,
   TRANSACTIONS_LEVEL,
   unknownOptions,
 } from "../base/index.ts";
@@ -96,6 +97,7 @@ export class EmbeddedTopics {
     const problem = unknownOptions("createTopic()", options, CREATE_OPTIONS);
     if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
     await this.#writer.write(() => this.#putTopic(name, options));
+    for (const notice of topicSettingNotices(options.settings ?? {}, name)) warnings.once(notice);
   }
 
   /** Deletes also work on a full disk, because they free space. */

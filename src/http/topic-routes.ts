@@ -24,9 +24,12 @@ import {
   checkPartitionCount,
   checkTopicName,
   DEFAULT_TOPIC,
+  isUnlimited,
   ProglogError,
   topicSettingNotices,
   withFields,
+  withNumericRetention,
+  zeroRetentions,
 } from "../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../base/index.ts";
 import { describeTopic, failureOf, listTopics, listTotals } from "../service/index.ts";
@@ -147,8 +150,10 @@ function retentionIn({
     return undefined;
   const limitOf = (text: string | undefined, name: string): number | undefined => {
     if (text === undefined) return undefined;
-    if (text === "0")
-      throw invalid(`${name} of "${DEFAULT_TOPIC}" must be above 0, or -1 for no limit`);
+    if (zeroRetentions(settings).includes(name))
+      throw invalid(
+        `${name} of "${DEFAULT_TOPIC}" must be above 0, or -1 or unlimited for no limit`,
+      );
     return text === "" || text === "-1" ? 0 : asWholeNumber(text, name);
   };
   return {
@@ -157,10 +162,8 @@ function retentionIn({
   };
 }
 
-/** Names the settings that are stored without an effect. */
-function warningsOf({ settings }: TopicSettingsRequest): { readonly warnings?: string[] } {
-  const named = Object.entries(settings).slice(0, settingsWarnedMax);
-  const warnings = topicSettingNotices(Object.fromEntries(named));
+function warningsOf({ name, settings }: TopicSettingsRequest): { readonly warnings?: string[] } {
+  const warnings = topicSettingNotices(settings, name, settingsWarnedMax);
   return warnings.length === 0 ? {} : { warnings };
 }
 
@@ -205,9 +208,12 @@ function readSettings(body: JsonObject): TopicSettings {
     if (Object.hasOwn(given, name)) {
       throw invalid(`${name} is given in "retention" and in "settings": give it once`);
     }
-    settings.push([name, limit === -1 ? "-1" : String(asWholeNumber(limit, name))]);
+    settings.push([
+      name,
+      limit === -1 || isUnlimited(limit) ? "-1" : String(asWholeNumber(limit, name)),
+    ]);
   }
-  return Object.fromEntries(settings);
+  return withNumericRetention(Object.fromEntries(settings));
 }
 
 function topicToJson({ name, id, settings, compaction: state, partitions }: TopicInfo): object {

@@ -314,6 +314,26 @@ describe("whole topics over HTTP", () => {
       await refused(get("/v1/topics/describe?topic=life"), 404, /UNKNOWN_LOG/);
     });
 
+    test("warns of a retention of 0, also behind many other settings, and takes unlimited", async () => {
+      const settings = Object.fromEntries(Array.from({ length: 101 }, (_, n) => [`n${n}`, "x"]));
+      const { warnings } = await ok<{ warnings: string[] }>(
+        post("/v1/topics?topic=zero", { settings, retention: { bytes: 0 } }),
+      );
+      assert.equal(warnings.length, 101);
+      assert.match(warnings[0] ?? "", /^retention\.bytes=0 .* "zero" are deleted/);
+      const body = { retention: { bytes: "unlimited" }, settings: { "retention.ms": "unlimited" } };
+      assert.deepEqual(await ok(post("/v1/topics/change?topic=zero", body)), { changed: "zero" });
+      const topic = await ok<{ settings: object }>(get("/v1/topics/describe?topic=zero"));
+      assert.deepEqual(topic.settings, {
+        ...settings,
+        "retention.ms": "-1",
+        "retention.bytes": "-1",
+      });
+      const ofDefault = "/v1/topics/change?topic=default";
+      await ok(post(ofDefault, body));
+      await refused(post(ofDefault, { settings: { "retention.ms": "00" } }), 400, /above 0/);
+    });
+
     test("rejects invalid requests", async () => {
       for (const [query, body, text] of [
         ["", { name: "bad" }, /add \?topic=NAME/],

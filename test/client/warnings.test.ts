@@ -120,6 +120,37 @@ describe("warnings", () => {
     for (const [at, words] of expected.entries()) assert.match(seen[at] ?? "", words);
   });
 
+  test("a retention of 0 is reported for each topic, and unlimited is not", async () => {
+    const seen = await warningsOf(async (client) => {
+      await client.createTopic("zero-a", { retention: { ms: 0, bytes: 30 } });
+      await client.createTopic("zero-b", { retention: { ms: 30 } });
+      await client.changeTopic("zero-b", { settings: { "retention.ms": " 00" } });
+      await client.changeTopic("zero-b", { retention: { bytes: 0 } });
+      await client.changeTopic("zero-b", {
+        retention: { ms: "unlimited" },
+        settings: { "retention.bytes": "unlimited" },
+      });
+      const { settings } = await client.describeTopic("zero-b");
+      assert.deepEqual(settings, { "retention.ms": "-1", "retention.bytes": "-1" });
+    });
+    assert.deepEqual(
+      seen.map((text) => /^(\S+) .* "(.*)" are deleted/.exec(text)?.slice(1).join(" ")),
+      ["retention.ms=0 zero-a", "retention.ms=0 zero-b", "retention.bytes=0 zero-b"],
+    );
+  });
+
+  test("openLog explains both meanings of a retention of 0, and takes unlimited", async (t) => {
+    const seen = await warningsOf(async () => {
+      const options = { fsync: false, retentionMs: 0, retentionBytes: "unlimited" } as const;
+      await using log = await openLog(makeFolder(t), options);
+      await log.createTopic("kept", { settings: { "retention.ms": "unlimited" } });
+      await log.createTopic("emptied", { settings: { "retention.bytes": "0" } });
+      assert.deepEqual(log.engine.topics.named("kept")?.settings, { "retention.ms": "-1" });
+    });
+    assert.equal(seen.length, 2);
+    assert.match(seen.join("\n"), /retentionMs .* no limit.*\n.*bytes=0 .*"emptied" are deleted/);
+  });
+
   test("openLog takes headers as an object, reads text and JSON, and warns alike", async (t) => {
     const seen = await warningsOf(async () => {
       await using log = await openLog(makeFolder(t), { fsync: false, retentionMS: 1 } as object);

@@ -4,11 +4,14 @@ import {
   checkPartitionCount,
   DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
+  isUnlimited,
   ProglogError,
+  type RetentionLimit,
   type TopicInfo,
   topicSettingNotices,
   type TopicSettings,
   unknownOptions,
+  withNumericRetention,
 } from "../../base/index.ts";
 import { checkTarget, invalid } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
@@ -17,10 +20,10 @@ import { isNotAppended } from "../retry.ts";
 import { warnOnce } from "../warnings.ts";
 import { listTopic } from "./partition-counts.ts";
 
-/** How much of each partition is kept. `Infinity` removes a limit; 0 keeps nothing, as in Kafka. */
+/** How much of each partition is kept. `"unlimited"` removes a limit; 0 deletes all records, as in Kafka. */
 export interface TopicRetention {
-  readonly ms?: number | undefined;
-  readonly bytes?: number | undefined;
+  readonly ms?: RetentionLimit | undefined;
+  readonly bytes?: RetentionLimit | undefined;
 }
 
 /** What is not given stays as it is. */
@@ -65,7 +68,7 @@ export async function createTopic(
     if (ifMissing && ProglogError.from(error).code === "TOPIC_EXISTS") return { created: false };
     throw error;
   }
-  warnOfSettings(options);
+  warnOfSettings(name, options);
   calls.counts.set(name, partitions);
   return { created: true };
 }
@@ -77,7 +80,7 @@ export async function changeTopic(
 ): Promise<void> {
   checkOptions("changeTopic()", options, CHANGE_OPTIONS);
   await change(calls, "SetTopic", name, encodeChange("SetTopic", name, options), options);
-  warnOfSettings(options);
+  warnOfSettings(name, options);
   if (options.partitions !== undefined) calls.counts.set(name, options.partitions);
 }
 
@@ -162,16 +165,18 @@ function settingsOf({ retention = {}, settings = {} }: ChangeTopicOptions): Topi
     if (limit === undefined) continue;
     const name = `retention.${unit}`;
     if (name in all) throw invalid(`${name} is given twice, in "retention" and in "settings"`);
-    if (limit !== Infinity && !(Number.isSafeInteger(limit) && limit >= -1)) {
-      throw invalid(`${name} must be a whole number from 0 on, or Infinity, not ${String(limit)}`);
+    if (!isUnlimited(limit) && !(Number.isSafeInteger(limit) && Number(limit) >= -1)) {
+      throw invalid(
+        `${name} must be a whole number from 0 on, or "unlimited", not ${String(limit)}`,
+      );
     }
-    all[name] = limit === Infinity ? "-1" : String(limit);
+    all[name] = isUnlimited(limit) ? "-1" : String(limit);
   }
-  return all;
+  return withNumericRetention(all);
 }
 
-function warnOfSettings({ settings = {} }: ChangeTopicOptions): void {
-  for (const notice of topicSettingNotices(settings)) warnOnce(notice);
+function warnOfSettings(name: string, options: ChangeTopicOptions): void {
+  for (const notice of topicSettingNotices(settingsOf(options), name)) warnOnce(notice);
 }
 
 /** Unknown options are errors here: a topic with another retention than intended loses records. */

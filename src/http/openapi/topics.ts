@@ -60,7 +60,10 @@ const topics = {
   },
 };
 
-const retentionLimit = { type: "integer", minimum: -1, description: "-1: no limit." };
+const retentionLimit = {
+  description: "`unlimited` or -1: no limit. 0 deletes all records, and the answer has a warning.",
+  oneOf: [{ type: "integer", minimum: -1 }, { const: "unlimited" }],
+};
 
 const changeFields = {
   partitions: {
@@ -105,7 +108,7 @@ const WARNINGS = {
   warnings: {
     type: "array",
     items: { type: "string" },
-    description: "The settings that are stored and have no effect.",
+    description: "The settings that are stored and have no effect, and a retention of 0.",
   },
 };
 
