@@ -1,7 +1,9 @@
 import { Option } from "commander";
 import type { Command } from "commander";
-import { keyOf, SETTINGS } from "../agent/index.ts";
-import type { Setting } from "../agent/index.ts";
+import { keyOf, loadConfig, SETTINGS } from "../agent/index.ts";
+import type { AgentConfig, Setting } from "../agent/index.ts";
+import { notice } from "./output/notice.ts";
+import type { Context } from "./run.ts";
 
 /** Adds a flag for each setting in `SETTINGS`. `defaults`: texts that replace those of the table. */
 export function addAgentOptions(
@@ -32,8 +34,27 @@ function joinLists(value: string, before: string | undefined): string {
   return before === undefined ? value : `${before},${value}`;
 }
 
+/** The settings from the flags, the variables and the file. Prints their warnings. */
+export async function configOf(
+  { env, terminal, json }: Context,
+  options: { readonly configFile?: string } & Readonly<Record<string, unknown>>,
+  defaults?: Partial<AgentConfig>,
+): Promise<AgentConfig> {
+  const warnings: string[] = [];
+  const config = await loadConfig({
+    defaults,
+    configFile: options.configFile,
+    env,
+    flags: settingFlags(options),
+    onWarning: (text) => warnings.push(text),
+  });
+  for (const text of warnings)
+    notice({ terminal, json: json || config.logFormat === "json" }, text);
+  return config;
+}
+
 /** The options that are settings of the agent, without those of the command line, such as `--json`. */
-export function settingFlags(options: Readonly<Record<string, unknown>>): Record<string, unknown> {
+function settingFlags(options: Readonly<Record<string, unknown>>): Record<string, unknown> {
   const names = new Set(Object.keys(SETTINGS));
   return Object.fromEntries(Object.entries(options).filter(([name]) => names.has(name)));
 }

@@ -1,11 +1,13 @@
 /** What the commands of operators share. */
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
-import { SETTINGS } from "../agent/index.ts";
+import { keyOf, SETTINGS } from "../agent/index.ts";
+import { isUnlimited, withNumericRetention, zeroKeepsAll } from "../base/index.ts";
 import { ClusterClient } from "../client/index.ts";
 import type { TopicSettings } from "../client/index.ts";
 import { addClientOptions, addressOf } from "./client-options.ts";
 import type { ClientOptions, TopicChoice } from "./client-options.ts";
+import { notice } from "./output/notice.ts";
 import type { CommonOptions, Context, Run } from "./run.ts";
 import { tlsOf } from "./tls-options.ts";
 
@@ -34,7 +36,7 @@ export function addOperatorCommand(
     const self = args.at(-1) as Command;
     const options = self.opts<OperatorOptions>();
     await run(options, async (context) => {
-      await work(context, options, self.args);
+      await work(context, readRetention(context, options), self.args);
       return undefined;
     });
   });
@@ -47,9 +49,23 @@ export function clientOf(context: Context, options: ClientOptions, log?: string)
   return new ClusterClient(addressOf(context, options), { timeoutMs, tls, log });
 }
 
-/** Parses a value like the agent's setting of the same name. */
-export function setting(name: "retentionBytes" | "retentionMs"): (text: string) => number {
+/** Warns of each flag of retention that is 0, and returns the options with numbers for `unlimited`. */
+export function readRetention<Options extends OperatorOptions>(
+  context: Context,
+  options: Options,
+): Options {
+  const read = { ...options, ...(options.set && { set: withNumericRetention(options.set) }) };
+  for (const name of ["retention", "retentionMs", "retentionBytes"] as const) {
+    if (options[name] === 0) notice(context, zeroKeepsAll(`--${keyOf(name)}`));
+    if (options[name] === Infinity) Object.assign(read, { [name]: 0 });
+  }
+  return read;
+}
+
+/** Parses a value like the agent's setting of the same name. `unlimited` is `Infinity` until `readRetention`. */
+function setting(name: "retentionBytes" | "retentionMs"): (text: string) => number {
   return (text) => {
+    if (isUnlimited(text)) return Infinity;
     const result = SETTINGS[name].schema.safeParse(text);
     if (result.success) return result.data;
     throw new InvalidArgumentError(`It ${result.error.issues[0]?.message ?? "is not valid"}.`);
@@ -76,7 +92,7 @@ export function retentionMsOption(): Option {
 /** A number alone would mean milliseconds, so `30` instead of `30d` would delete all records. */
 function withUnit(text: string): number {
   const ms = setting("retentionMs")(text);
-  if (Number(text) !== 0 && !/[a-z]/.test(text)) {
+  if (Number(text) !== 0 && ms !== Infinity && !/[a-z]/.test(text)) {
     throw new InvalidArgumentError("It needs a unit: ms, s, m, h, d or w.");
   }
   return ms;

@@ -98,11 +98,45 @@ test("topic set rejects a call without a change, and the topic default", async (
   assert.match(unit.stderr, /'1x' is invalid\. It is not a duration: /);
   const bare = await runCli(["topic", "set", "orders", "--retention", "30", ...address]);
   assert.match(bare.stderr, /'30' is invalid\. It needs a unit/);
-  await cli(server.address, ["topic", "set", "orders", "--retention", "0"]);
 });
 
-test("the server logs the settings that an operator gives a topic", async () => {
-  const run = beginCli(["dev"], FREE_PORTS);
+test("a retention of 0 is explained, and unlimited removes a limit without a warning", async () => {
+  await using server = await startTestServer();
+  const warned = async (args: string): Promise<string> => {
+    const { code, stderr } = await runCli([...args.split(" "), "--address", server.address]);
+    assert.equal(code, 0, stderr);
+    return stderr;
+  };
+  const limits = async (): Promise<string> =>
+    Object.values((await server.client().describeTopic("orders")).settings).join();
+  assert.match(await warned("topic create orders --retention 0"), /--retention: 0 means no limit/);
+  assert.match(
+    await warned("topic set orders --retention-bytes 0GB --json"),
+    /^{"warning":"--retention-bytes: 0 /,
+  );
+  assert.equal(await limits(), "-1,-1");
+  for (const unlimited of [
+    "--retention unlimited --retention-bytes unlimited",
+    "--set retention.ms=unlimited --set retention.bytes=unlimited",
+  ]) {
+    const zero = await warned("topic set orders --set retention.ms=0 --retention-bytes 5");
+    assert.match(zero, /^[^\n]*retention\.ms=0 means that all records .* are deleted[^\n]*\n$/);
+    assert.deepEqual(
+      [await warned(`topic set orders ${unlimited}`), await limits()],
+      ["", "-1,-1"],
+    );
+  }
+  assert.match(
+    await warned("cluster set --retention-ms 0 --retention-bytes 1GB"),
+    /--retention-ms: 0 /,
+  );
+  assert.equal(await warned("cluster set --retention-bytes unlimited --retention unlimited"), "");
+  assert.match(await cli(server.address, ["cluster", "status"]), /any size, any age/);
+});
+
+test("the server warns of its own retention of 0, and logs the settings that an operator gives a topic", async () => {
+  const run = beginCli(["dev", "--retention-ms", "0"], FREE_PORTS);
+  await run.says(/--retention-ms: 0 means no limit/);
   const [, address = ""] = await run.says(/ready: .*grpc (\S+),/);
   await cli(address, ["topic", "create", "orders", "--retention", "1s"]);
   await run.says(

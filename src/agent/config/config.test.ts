@@ -472,3 +472,53 @@ test("settings of the archive that cannot take effect are refused", async () => 
   assert.equal((await loadConfig({ flags: beside })).archiveInterval, 1_000);
   assert.equal((await loadConfig({ flags: { archive } })).archive, archive);
 });
+
+describe("numbers that could delete data by surprise", () => {
+  async function warned(flags: Record<string, unknown>, env = {}) {
+    const warnings: string[] = [];
+    const config = await loadConfig({ flags, env, onWarning: (text) => warnings.push(text) });
+    return { config, warnings };
+  }
+
+  test("the retention of the archive needs a unit below a second, in every source", async () => {
+    for (const number of ["1", "999", "030", "1.5"]) {
+      assert.equal(
+        await refusal(loadConfig({ flags: { archiveRetention: number } })),
+        `--archive-retention: ${number} has no unit, so it means milliseconds: write ${number}d for days, or ${number}ms`,
+      );
+    }
+    const env = { PROGLOG_ARCHIVE_RETENTION: ' "14" ' };
+    assert.match(await refusal(loadConfig({ env })), /^PROGLOG_ARCHIVE_RETENTION: 14 has no unit/);
+    const inFile = loadWithFile("c.yaml", "archive-retention: 90");
+    assert.match(await refusal(inFile), /archive-retention: 90 has no unit/);
+    for (const [archiveRetention, ms] of Object.entries({ "30ms": 30, "0.5s": 500, 1000: 1_000 })) {
+      const { config, warnings } = await warned({ archiveRetention }, env);
+      assert.deepEqual([completeConfig(config).archiveRetention, warnings], [ms, []]);
+    }
+  });
+
+  test("the interval of compaction warns of such a number, and a name with a unit does not", async () => {
+    const flags = { compactionInterval: "30", retentionMs: "30", retentionBytes: "30" };
+    const { config, warnings } = await warned(flags);
+    assert.equal(config.compactionInterval, 30);
+    assert.deepEqual(warnings, [
+      "--compaction-interval: 30 has no unit, so it means milliseconds: write 30s for seconds, or 30ms",
+    ]);
+    assert.deepEqual((await warned({ compactionInterval: "30ms" })).warnings, []);
+  });
+
+  test("every retention takes unlimited silently, and 0 with a warning", async () => {
+    const names = Object.keys(SETTINGS).filter((name) => /retention/i.test(name));
+    assert.equal(names.length, 6);
+    for (const name of names as (keyof AgentConfig)[]) {
+      const unlimited = await warned({}, { [variableOf(name)]: "unlimited" });
+      assert.deepEqual([unlimited.config[name], unlimited.warnings], [0, []], name);
+      for (const zero of [0, "0", name.endsWith("Bytes") ? "0GiB" : "0d"]) {
+        const { config, warnings } = await warned({ [name]: zero });
+        assert.deepEqual([config[name], warnings.length], [0, 1], name);
+        assert.match(warnings.join(), new RegExp(`^--${keyOf(name)}: 0 means no limit.*unlimited`));
+      }
+    }
+    assert.deepEqual((await warned({ autopilotRemoveAfter: "0" })).warnings, []);
+  });
+});

@@ -2,7 +2,15 @@ import { existsSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
 import { homedir } from "node:os";
 import { resolve, sep } from "node:path";
-import { asMeant, decodeText, nearest, pathAsMeant, ProglogError } from "../../base/index.ts";
+import {
+  asMeant,
+  decodeText,
+  isUnlimited,
+  nearest,
+  pathAsMeant,
+  ProglogError,
+  zeroKeepsAll,
+} from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { keyOf, SETTINGS, variableOf } from "./settings.ts";
 import type { AgentConfig, SettingName } from "./settings.ts";
@@ -18,6 +26,8 @@ export interface ConfigSources {
   readonly env?: Readonly<Record<string, string | undefined>> | undefined;
   /** Values by the name of the setting (`dataDir`), as text or as the type of the setting. */
   readonly flags?: Readonly<Record<string, unknown>> | undefined;
+  /** Called for each valid value that may not be meant as it is read. Default: a process warning. */
+  readonly onWarning?: ((text: string) => void) | undefined;
 }
 
 /** Known variables with the prefix `PROGLOG_` that are not settings of the agent. */
@@ -75,7 +85,34 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
   }
   takeVariables(env, given, problems);
   takeFlags(sources.flags ?? {}, given, problems);
-  return finish(readAsMeant(given, problems), sources.defaults ?? {}, problems);
+  const read = readAsMeant(given, problems);
+  const warnings = checkAmbiguous(read, problems);
+  const config = finish(read, sources.defaults ?? {}, problems);
+  const { onWarning = (text) => process.emitWarning(text, "ProglogWarning") } = sources;
+  for (const text of warnings) onWarning(text);
+  return config;
+}
+
+/**
+ * Finds numbers that could delete data by surprise, and returns the warnings. It needs the values as they
+ * were written: in `completeConfig`, `30ms` is already 30, and `unlimited` is 0.
+ */
+function checkAmbiguous(given: ReadonlyMap<string, Given>, problems: string[]): string[] {
+  const warnings: string[] = [];
+  for (const [name, { value, source }] of given) {
+    const { schema, isRetention, withoutUnit } = SETTINGS[name as SettingName];
+    const result = schema.safeParse(value);
+    if (!result.success || typeof result.data !== "number" || isUnlimited(value)) continue;
+    const ms = result.data;
+    if (ms === 0 && isRetention === true) warnings.push(zeroKeepsAll(source));
+    if (withoutUnit === undefined || ms === 0 || ms >= 1_000) continue;
+    const number = String(value);
+    if (/[a-z]/.test(number)) continue;
+    const example = isRetention === true ? `${number}d for days` : `${number}s for seconds`;
+    const text = `${source}: ${number} has no unit, so it means milliseconds: write ${example}, or ${number}ms`;
+    (withoutUnit === "refuse" ? problems : warnings).push(text);
+  }
+  return warnings;
 }
 
 /** Adds the defaults and checks all values, for a program that embeds an agent. Throws `CONFIGURATION`. */

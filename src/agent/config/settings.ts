@@ -129,6 +129,13 @@ export interface Setting<T> {
   readonly isPath?: boolean;
   /** Messages must not contain the value. */
   readonly isSecret?: boolean;
+  /** A limit beyond which records are deleted. 0 means no limit, and gets a warning. */
+  readonly isRetention?: boolean;
+  /**
+   * For a duration that decides when data is deleted, and has no unit in its name: what happens to a
+   * number without a unit that is less than a second. `30` is rarely meant as milliseconds.
+   */
+  readonly withoutUnit?: "refuse" | "warn";
 }
 
 /**
@@ -213,17 +220,20 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   },
   kafkaTopicRetentionMs: {
     argument: "<duration>",
-    description:
-      "retention.ms of a new topic that a Kafka client creates without it, like 7d; 0: no limit",
-    schema: values.duration,
+    description: "retention.ms of a new topic that a Kafka client creates without it, like 7d",
+    schema: values.retentionDuration,
+    isRetention: true,
     fallback: () => 0,
+    fallbackText: "unlimited",
   },
   kafkaTopicRetentionBytes: {
     argument: "<size>",
     description:
-      "retention.bytes of a new topic that a Kafka client creates without it, for each partition; 0: no limit",
-    schema: values.bytes(0),
+      "retention.bytes of a new topic that a Kafka client creates without it, for each partition",
+    schema: values.retentionSize,
+    isRetention: true,
     fallback: () => 0,
+    fallbackText: "unlimited",
   },
   kafkaGroupDelay: {
     argument: "<duration>",
@@ -463,26 +473,32 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   retentionBytes: {
     argument: "<size>",
     description:
-      "delete the oldest records of the topic default when it is larger than this; 0: no limit. " +
+      "delete the oldest records of the topic default when it is larger than this. " +
       "Only for a new log; to change it later, use proglog cluster set",
-    schema: values.bytes(0),
+    schema: values.retentionSize,
+    isRetention: true,
     fallback: () => 0,
+    fallbackText: "unlimited",
   },
   retentionMs: {
     argument: "<duration>",
     description:
-      "delete records of the topic default that are older than this, like 7d; 0: no limit. " +
+      "delete records of the topic default that are older than this, like 7d. " +
       "Only for a new log; to change it later, use proglog cluster set",
-    schema: values.duration,
+    schema: values.retentionDuration,
+    isRetention: true,
     fallback: () => 0,
+    fallbackText: "unlimited",
   },
   retentionTotalBytes: {
     argument: "<size>",
     description:
       "delete the oldest records of all topics when the log is larger than this, whatever their own " +
-      "retention is; 0: no limit. The leader's value applies, so give all servers the same",
-    schema: values.bytes(0),
+      "retention is. The leader's value applies, so give all servers the same",
+    schema: values.retentionSize,
+    isRetention: true,
     fallback: () => 0,
+    fallbackText: "unlimited",
   },
   scrubBytesPerSecond: {
     argument: "<size>",
@@ -504,6 +520,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     argument: "<duration>",
     description: "time between two searches for partitions to compact",
     schema: values.durationBetween(limits.compactionIntervalMsMin, limits.compactionIntervalMsMax),
+    withoutUnit: "warn",
     fallback: () => limits.compaction.intervalMs,
     fallbackText: "10s",
   },
@@ -542,8 +559,10 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   archiveRetention: {
     argument: "<duration>",
     description:
-      "how far back a restore can go; records that the log still has stay in the archive at any age",
-    schema: values.duration,
+      "how far back a restore can go, like 30d, or unlimited; records that the log still has stay in the archive at any age",
+    schema: values.retentionDuration,
+    isRetention: true,
+    withoutUnit: "refuse",
     fallback: () => 7 * 86_400_000,
     fallbackText: "7d",
   },

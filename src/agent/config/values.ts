@@ -1,4 +1,4 @@
-import { asMeant } from "../../base/index.ts";
+import { asMeant, isUnlimited } from "../../base/index.ts";
 
 /**
  * The types of settings. Each accepts the text of a flag or a variable, and the numbers, booleans and lists of a file or
@@ -165,6 +165,16 @@ const MILLISECONDS: Readonly<Record<string, number>> = {
 export const duration: ValueSchema<number> = value(
   "a duration: milliseconds, or a number with ms, s, m, h, d or w",
   (given) => withUnit(given, MILLISECONDS),
+);
+
+/** The limits of a retention. `unlimited` becomes 0. */
+export const retentionDuration: ValueSchema<number> = value(
+  "a duration: milliseconds, a number with ms, s, m, h, d or w, or unlimited",
+  (given) => (isUnlimited(given) ? 0 : withUnit(given, MILLISECONDS)),
+);
+export const retentionSize: ValueSchema<number> = value(
+  "a size, like 1048576, 64MiB or 1.5GB, or unlimited",
+  (given) => (isUnlimited(given) ? 0 : withUnit(given, BYTES)),
 );
 
 export function durationBetween(msMin: number, msMax: number): ValueSchema<number> {

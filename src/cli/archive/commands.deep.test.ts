@@ -210,6 +210,9 @@ describe("backup and restore", () => {
       const packs = fs.readdirSync(at("backup/packs"));
       return packs.some((name) => fs.readFileSync(at(`backup/packs/${name}`)).includes("expired"));
     };
+    assert.ok(await isKeptBy("unlimited"));
+    const zero = await runCli(["backup", at("backup"), "--retention", "0", "-a", server.address]);
+    assert.match(zero.stderr, /--retention: 0 means no limit/);
     assert.deepEqual([await isKeptBy("3d"), await isKeptBy("1d")], [true, false]);
     const restore = ["restore", at("backup"), "--data-dir", at("data")];
     await fails(1, /nearest exact target/, ...restore, "--to-index", String(index));

@@ -1,6 +1,5 @@
 import type { Command } from "commander";
-import { loadConfig } from "../../agent/index.ts";
-import { addAgentOptions, settingFlags } from "../agent-options.ts";
+import { addAgentOptions, configOf } from "../agent-options.ts";
 import type { CommonOptions, Run } from "../run.ts";
 import { serve } from "../serve.ts";
 
@@ -19,9 +18,7 @@ export function define(command: Command, run: Run): void {
     )
     .action(async (options: AgentOptions & Readonly<Record<string, unknown>>) => {
       await run(options, async (context) => {
-        const { configFile } = options;
-        const flags = settingFlags(options);
-        await serve(context, await loadConfig({ configFile, env: context.env, flags }));
+        await serve(context, await configOf(context, options));
         return undefined;
       });
     });

@@ -24,7 +24,7 @@ import {
 import type { StoreChoice } from "../archive/archive-work.ts";
 import { addClientOptions } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
-import { clientOf, retentionOption } from "../operator.ts";
+import { clientOf, readRetention, retentionOption } from "../operator.ts";
 import { counted } from "../output/counted.ts";
 import { notice } from "../output/notice.ts";
 import { jsonOf } from "../output/output.ts";
@@ -44,7 +44,7 @@ export function define(command: Command, run: Run): void {
     )
     .addOption(
       retentionOption(
-        "delete what only a restore to an earlier time would need, such as 30d (default: keep all)",
+        "delete what only a restore to an earlier time would need, such as 30d (default: unlimited)",
       ),
     )
     .addHelpText(
@@ -53,7 +53,9 @@ export function define(command: Command, run: Run): void {
         "With an access list, this needs a line that names the action backup.",
     )
     .action(async (destination: string, options: BackupOptions) => {
-      await run(options, (context) => backUp(context, locationOf(destination), options));
+      await run(options, (context) =>
+        backUp(context, locationOf(destination), readRetention(context, options)),
+      );
     });
 }
 

@@ -94,11 +94,11 @@ export function define(command: Command, run: Run): void {
     },
   )
     .addOption(
-      retentionOption("delete records of default that are older than this, like 7d; 0: no limit"),
+      retentionOption("delete records of default that are older than this, like 7d, or unlimited"),
     )
     .addOption(
       retentionBytesOption(
-        "delete the oldest records of default when it is larger than this, like 10GB; 0: no limit",
+        "delete the oldest records of default when it is larger than this, like 10GB, or unlimited",
       ),
     )
     .addOption(retentionMsOption())

@@ -3,9 +3,8 @@ import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import * as path from "node:path";
 import type { Command } from "commander";
-import { loadConfig } from "../../agent/index.ts";
 import { ProglogError } from "../../base/index.ts";
-import { addAgentOptions, settingFlags } from "../agent-options.ts";
+import { addAgentOptions, configOf } from "../agent-options.ts";
 import { makeDevSecurity } from "../certificates/dev-security.ts";
 import type { CommonOptions, Run } from "../run.ts";
 import { devName, serveCluster } from "../serve-cluster.ts";
@@ -52,19 +51,14 @@ export function define(command: Command, run: Run): void {
                 Array.from({ length: count }, (_, at) => devName(at)),
               )
             : undefined;
-        const config = await loadConfig({
-          defaults: {
-            dataDir: throwAway,
-            httpPort: HTTP_PORT,
-            console: true,
-            kafkaPort: "if-free",
-            kafkaCreateTopics: true,
-            kafkaGroupDelay: 0,
-            ...security?.settings,
-          },
-          configFile: options.configFile,
-          env: context.env,
-          flags: settingFlags(options),
+        const config = await configOf(context, options, {
+          dataDir: throwAway,
+          httpPort: HTTP_PORT,
+          console: true,
+          kafkaPort: "if-free",
+          kafkaCreateTopics: true,
+          kafkaGroupDelay: 0,
+          ...security?.settings,
         });
         const isThrownAway = config.dataDir === throwAway;
         if (isThrownAway)
