@@ -13,17 +13,24 @@ export interface FormDialogProps {
   readonly action: string;
   readonly isDangerous?: boolean;
   readonly canSubmit?: boolean;
+  /** If given, a second dialog asks before `onSubmit`. Cancelling it returns to the form. */
+  readonly confirmation?: Confirmation | undefined;
   /** The dialog closes when this resolves, and shows the error if it rejects. */
   readonly onSubmit: (signal: AbortSignal) => Promise<void>;
   readonly onClose: () => void;
   readonly children: ComponentChildren;
 }
 
+export type Confirmation = Pick<FormDialogProps, "title" | "action" | "children"> & {
+  readonly name: string;
+};
+
 /** A modal form, open while it is rendered. The browser keeps the focus inside, and returns it. */
 export function FormDialog(props: FormDialogProps): VNode {
   const { title, action, isDangerous = false, canSubmit = true, onSubmit, onClose } = props;
   const dialog = useRef<HTMLDialogElement>(null);
   const id = useId();
+  const [asked, ask] = useState<Confirmation>();
   const { isBusy, error, run } = useAction();
   useLayoutEffect(() => dialog.current?.showModal(), []);
   const close = (): void => dialog.current?.close();
@@ -32,26 +39,38 @@ export function FormDialog(props: FormDialogProps): VNode {
     if (dialog.current?.open !== true) toast(sentence(ProglogError.from(caught).message), "error");
     throw caught;
   };
+  const start = (): void => run((signal) => onSubmit(signal).then(close, report));
   const submit = (event: Event): void => {
     event.preventDefault();
-    if (canSubmit) run((signal) => onSubmit(signal).then(close, report));
+    if (!canSubmit) return;
+    if (props.confirmation === undefined) start();
+    else ask(props.confirmation);
   };
   return (
-    <dialog ref={dialog} aria-labelledby={id} onClose={onClose}>
-      <form onSubmit={submit} aria-busy={isBusy}>
-        <h2 id={id}>{title}</h2>
-        <div class="dialog-body">
-          {props.children}
-          {error && <Notice tone="danger">{sentence(error.message)}</Notice>}
-        </div>
-        <div class="dialog-footer">
-          <Button onClick={close}>{isBusy ? "Close" : "Cancel"}</Button>
-          <Button submit kind={isDangerous ? "danger" : "primary"} disabled={!canSubmit}>
-            {action}
-          </Button>
-        </div>
-      </form>
-    </dialog>
+    <>
+      <dialog ref={dialog} aria-labelledby={id} onClose={onClose}>
+        <form onSubmit={submit} aria-busy={isBusy}>
+          <h2 id={id}>{title}</h2>
+          <div class="dialog-body">
+            {props.children}
+            {error && <Notice tone="danger">{sentence(error.message)}</Notice>}
+          </div>
+          <div class="dialog-footer">
+            <Button onClick={close}>{isBusy ? "Close" : "Cancel"}</Button>
+            <Button submit kind={isDangerous ? "danger" : "primary"} disabled={!canSubmit}>
+              {action}
+            </Button>
+          </div>
+        </form>
+      </dialog>
+      {asked && (
+        <ConfirmDialog
+          {...asked}
+          onSubmit={() => Promise.resolve(start())}
+          onClose={() => ask(undefined)}
+        />
+      )}
+    </>
   );
 }
 

@@ -11,6 +11,7 @@ import {
 import type { TopicInfo } from "../../browser/index.ts";
 import {
   BYTE_UNITS,
+  type Confirmation,
   ConfirmDialog,
   Field,
   FormDialog,
@@ -22,7 +23,15 @@ import {
 } from "../kit/index.ts";
 import { navigate, topicHref } from "../state/router.ts";
 import { log } from "../state/server.ts";
-import { type Amount, changedSettings, formOf, type TopicForm, type Units } from "./topic-form.ts";
+import {
+  type Amount,
+  changedSettings,
+  deletesAllRecords,
+  formOf,
+  isLimit,
+  type TopicForm,
+  type Units,
+} from "./topic-form.ts";
 
 interface Closable {
   readonly onClose: () => void;
@@ -30,6 +39,19 @@ interface Closable {
 
 const NAME_RULE = `Up to ${limits.topicNameCharsMax} letters, digits, dots, underscores and hyphens.`;
 const NEW_TOPIC = formOf(DEFAULT_PARTITIONS, {});
+
+/** On the command line, 0 keeps all records, so a person may expect that here too. */
+function confirmationOf(name: string, from: TopicForm, to: TopicForm): Confirmation | undefined {
+  // The server rejects 0 for this topic.
+  if (name === DEFAULT_TOPIC || !deletesAllRecords(from, to)) return undefined;
+  return {
+    title: "Keep no records?",
+    action: "Keep no records",
+    name,
+    children:
+      "A retention of 0 deletes all records of this topic within seconds, also new ones. This cannot be undone. For no limit, cancel and write “unlimited”.",
+  };
+}
 
 export function CreateTopicDialog({ onClose }: Closable): VNode {
   const [name, setName] = useState("");
@@ -46,6 +68,7 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
       title="Create a topic"
       action="Create topic"
       canSubmit={isTopicName(name)}
+      confirmation={confirmationOf(name, NEW_TOPIC, form)}
       onSubmit={create}
       onClose={onClose}
     >
@@ -86,13 +109,14 @@ export function ChangeTopicDialog({
   };
   const differs = (a: unknown, b: unknown): boolean => JSON.stringify(a) !== JSON.stringify(b);
   const setsLimit = (["age", "size"] as const).some(
-    (limit) => form[limit].number !== "" && differs(form[limit], before[limit]),
+    (limit) => isLimit(form[limit].number) && differs(form[limit], before[limit]),
   );
   return (
     <FormDialog
       title={`Change ${name}`}
       action="Save"
       canSubmit={differs(form, before)}
+      confirmation={confirmationOf(name, before, form)}
       onSubmit={change}
       onClose={onClose}
     >
@@ -199,9 +223,8 @@ function Limit({ label, unitLabel, units, amount, onChange }: LimitProps): VNode
         <div class="row">
           <input
             {...control}
-            type="number"
-            min={0}
-            step="any"
+            inputMode="decimal"
+            {...VERBATIM}
             placeholder="Unlimited"
             value={amount.number}
             onInput={(event) => onChange({ ...amount, number: event.currentTarget.value })}

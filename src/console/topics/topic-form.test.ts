@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { changedSettings, formOf } from "./topic-form.ts";
+import { changedSettings, deletesAllRecords, formOf } from "./topic-form.ts";
 
 const form = formOf(3, {
   "retention.ms": "5400000",
@@ -32,4 +32,20 @@ test("the form of a topic sends only changes, and removes what was deleted", () 
 test("the form of a topic refuses lines that it would have to guess", () => {
   assert.throws(() => changedSettings(form, { ...form, others: "compact" }), /name=value/);
   assert.throws(() => changedSettings(form, { ...form, others: "retention.ms=1" }), /twice/);
+});
+
+test("the form of a topic takes unlimited, and recognises every way to a retention of 0", () => {
+  const withAge = (number: string, others = form.others) => ({
+    ...form,
+    age: { number, unit: "s" },
+    others,
+  });
+  assert.deepEqual(changedSettings(form, withAge("Unlimited ")), { "retention.ms": "" });
+  for (const number of ["-1", "0x0", "1,5", "7d"])
+    assert.throws(() => changedSettings(form, withAge(number)), /is not a limit/);
+  for (const zero of [withAge("0"), withAge("0.0001"), withAge("", "retention.ms = 0")])
+    assert.ok(deletesAllRecords(form, zero));
+  for (const other of [withAge(" "), withAge("0.5"), withAge("0", "invalid")])
+    assert.ok(!deletesAllRecords(form, other));
+  assert.ok(!deletesAllRecords(withAge("0"), withAge("0", "note=1")));
 });

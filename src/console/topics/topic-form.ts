@@ -1,8 +1,8 @@
 /** The fields of the form that creates or changes a topic, and the request that they mean. */
-import { ProglogError, type TopicSettings } from "../../base/index.ts";
+import { isUnlimited, ProglogError, type TopicSettings, zeroRetentions } from "../../base/index.ts";
 import { BYTE_UNITS, TIME_UNITS } from "../kit/format.ts";
 
-/** An empty `number` means no limit. */
+/** `number` is as it was typed. Empty or `unlimited` means no limit. */
 export interface Amount {
   readonly number: string;
   readonly unit: string;
@@ -43,10 +43,17 @@ export function formOf(partitions: number, settings: TopicSettings): TopicForm {
   };
 }
 
+export function isLimit(number: string): boolean {
+  return number.trim() !== "" && !isUnlimited(number);
+}
+
 function settingsOf({ age, size, others }: TopicForm): Map<string, string> {
   const settings = new Map<string, string>();
   const limit = (name: string, { number, unit }: Amount, units: Units): void => {
-    if (number !== "") settings.set(name, String(Math.round(Number(number) * (units[unit] ?? 1))));
+    if (!isLimit(number)) return;
+    if (!/^(?:\d+\.?\d*|\.\d+)(?:e\d+)?$/.test(number.trim()))
+      throw invalid(`"${number}" is not a limit: write a number like 7 or 1.5, or unlimited`);
+    settings.set(name, String(Math.round(Number(number) * (units[unit] ?? 1))));
   };
   limit(AGE, age, TIME_UNITS);
   limit(SIZE, size, BYTE_UNITS);
@@ -73,4 +80,13 @@ export function changedSettings(from: TopicForm, to: TopicForm): TopicSettings {
   const names = [...new Set([...before.keys(), ...after.keys()])];
   const changed = names.filter((name) => before.get(name) !== after.get(name));
   return Object.fromEntries(changed.map((name) => [name, after.get(name) ?? ""]));
+}
+
+/** Whether the change sets a retention of 0. False for an invalid form, which sends nothing. */
+export function deletesAllRecords(from: TopicForm, to: TopicForm): boolean {
+  try {
+    return zeroRetentions(changedSettings(from, to)).length > 0;
+  } catch {
+    return false;
+  }
 }
