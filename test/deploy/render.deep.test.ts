@@ -94,6 +94,21 @@ describe("the chart, rendered", needsHelm, () => {
     assert.deepEqual(JSON.parse(dashboard?.data?.["proglog.json"] ?? ""), JSON.parse(json));
   });
 
+  test("every retention can be unlimited, and that of the archive needs a unit", async () => {
+    const keys = [
+      "retention-ms",
+      "retention-bytes",
+      "retention-total-bytes",
+      "kafka-topic-retention-ms",
+      "kafka-topic-retention-bytes",
+    ];
+    const set = [...keys.map((key) => `config.${key}=unlimited`), "archive.retention=unlimited"];
+    const { stdout, stderr } = await template({ values: "single", set });
+    assert.equal(stdout.match(/: "?unlimited"?$/gm)?.length, set.length, stderr);
+    const bare = await template({ values: "single", set: ["archive.retention=30"] });
+    assert.match(bare.stderr, /'\/archive\/retention'/);
+  });
+
   test("an older Kubernetes gets only features that it supports", async () => {
     const { code, stdout, stderr } = await template({ values: "default", kubeVersion: "1.27.0" });
     assert.equal(code, 0, stderr);

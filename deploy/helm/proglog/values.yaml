@@ -30,10 +30,10 @@ cluster:
 # Settings of the agent, by their names in a file (`proglog agent --help`).
 config:
   fsync: always
-  # Of the topic default only, and only for a new cluster.
-  retention-bytes: 0
-  retention-ms: 0
-  # Deletes the oldest records of all topics above this size, whatever their own retention is. Default: no limit. Keep
+  # Of the topic default only, and only for a new cluster. Default: unlimited.
+  # retention-bytes: 5GiB
+  # retention-ms: 7d
+  # Deletes the oldest records of all topics above this size, whatever their own retention is. Default: unlimited. Keep
   # it well below persistence.size: docs/operations.md, "Limit the size of all topics".
   # retention-total-bytes: 7GiB
   # Serves the console on the RPC port, under /console.
@@ -90,6 +90,7 @@ archive:
   location: ""
   # Empty: the defaults of the agent (1s, 7d, AWS, us-east-1).
   interval: ""
+  # With a unit, like 30d, or unlimited.
   retention: ""
   endpoint: ""
   region: ""

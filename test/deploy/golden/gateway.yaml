@@ -17,8 +17,6 @@ data:
     fsync: always
     log-format: json
     log-level: info
-    retention-bytes: 0
-    retention-ms: 0
     retention-total-bytes: 80GiB
 ---
 apiVersion: v1
@@ -447,7 +445,7 @@ spec:
         app.kubernetes.io/instance: proglog
         app.kubernetes.io/component: server
       annotations:
-        checksum/config: 1ac291417ad8e9ad89c9b0d58a7f9104605b247760c92af74407e7685db13359
+        checksum/config: 62d31afe4de419ce41d367bac7690fb55d1fedd8868ebfa6e149d63e8e5a2150
     spec:
       serviceAccountName: proglog
       automountServiceAccountToken: false

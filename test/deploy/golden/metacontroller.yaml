@@ -15,8 +15,6 @@ data:
     fsync: always
     log-format: json
     log-level: info
-    retention-bytes: 0
-    retention-ms: 0
 ---
 apiVersion: v1
 kind: Pod
@@ -205,7 +203,7 @@ spec:
         app.kubernetes.io/instance: proglog
         app.kubernetes.io/component: server
       annotations:
-        checksum/config: 7c57904b4b00aeaa288236ae10ddabb52369416597dd68ac8879f938af0c2ba2
+        checksum/config: 40bb0a0a661b639f45b5153bccefc226256d4305196b4be49dc37635c6d84d4e
     spec:
       serviceAccountName: proglog
       automountServiceAccountToken: false

@@ -16,8 +16,6 @@ data:
     kafka-create-topics: true
     log-format: json
     log-level: info
-    retention-bytes: 0
-    retention-ms: 0
 ---
 apiVersion: v1
 kind: Pod
@@ -267,7 +265,7 @@ spec:
         app.kubernetes.io/instance: proglog
         app.kubernetes.io/component: server
       annotations:
-        checksum/config: c772f44c221d83cb51b4e44ee25ed1ca63e50d0c9c6b168ec81040b1befd9800
+        checksum/config: 8d800336f961f689cb0af976ce0cf3ed3226ab3abe8ffc25e9dfd82bc05ded65
     spec:
       serviceAccountName: proglog
       automountServiceAccountToken: false
