@@ -136,14 +136,13 @@ test("a retention of 0 is explained, and unlimited removes a limit without a war
 
 test("the server warns of its own retention of 0, and logs the settings that an operator gives a topic", async () => {
   const run = beginCli(["dev", "--retention-ms", "0"], FREE_PORTS);
-  await run.says(/--retention-ms: 0 means no limit/);
   const [, address = ""] = await run.says(/ready: .*grpc (\S+),/);
   await cli(address, ["topic", "create", "orders", "--retention", "1s"]);
   await run.says(
     /"name":"orders","partitions":"1","settings":"{\\"retention.ms\\":\\"1000\\"}","event"/,
   );
   run.signal("SIGINT");
-  await run.ended;
+  assert.match((await run.ended).stderr, /--retention-ms: 0 means no limit/);
 });
 
 test("two processes mirror two topics at the same time", { timeout: 60_000 }, async () => {

@@ -88,7 +88,7 @@ export async function loadConfig(sources: ConfigSources): Promise<AgentConfig> {
   const read = readAsMeant(given, problems);
   const warnings = checkAmbiguous(read, problems);
   const config = finish(read, sources.defaults ?? {}, problems);
-  const { onWarning = (text) => process.emitWarning(text, "ProglogWarning") } = sources;
+  const { onWarning = (text: string) => process.emitWarning(text, "ProglogWarning") } = sources;
   for (const text of warnings) onWarning(text);
   return config;
 }

@@ -159,12 +159,10 @@ export function define(command: Command, run: Run): void {
 function addSettings(command: Command, partitions: string): void {
   command
     .option("-p, --partitions <number>", partitions, wholeNumber(1, UINT32_MAX))
-    .addOption(
-      retentionOption("remove records that are older than this, like 7d; 0: keep them for ever"),
-    )
+    .addOption(retentionOption("remove records that are older than this, like 7d, or unlimited"))
     .addOption(
       retentionBytesOption(
-        "remove the oldest records of a partition that is larger than this, like 10GB; 0: no limit",
+        "remove the oldest records of a partition that is larger than this, like 10GB, or unlimited",
       ),
     )
     .option("--compact", "remove each record that has a later one with the same key")

@@ -66,7 +66,7 @@ export function FormDialog(props: FormDialogProps): VNode {
       {asked && (
         <ConfirmDialog
           {...asked}
-          onSubmit={() => Promise.resolve(start())}
+          onSubmit={() => Promise.resolve().then(start)}
           onClose={() => ask(undefined)}
         />
       )}
