@@ -242,6 +242,10 @@ export class ClusterLog {
     return this.#replica.isLeading;
   }
 
+  get isPlacementChecked(): boolean {
+    return this.#replica.isPlacementChecked;
+  }
+
   readBarrier(signal?: AbortSignal): Promise<void> {
     return this.#replica.readBarrier(signal);
   }

@@ -67,7 +67,7 @@ export async function partitionCountFor(
   origin?: AppendOrigin,
 ): Promise<number> {
   if (topic === DEFAULT_TOPIC) return 1;
-  if (topics.isLeading) return topics.named(topic)?.partitionCount ?? 1;
+  if (topics.isPlacementChecked === true) return topics.named(topic)?.partitionCount ?? 1;
   // With an outdated number of partitions, two servers would put one key into different partitions.
   await topics.readBarrier(signal);
   if (create === true && topics.named(topic) === undefined) {

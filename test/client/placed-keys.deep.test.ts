@@ -1,6 +1,7 @@
 /** Each way to append keys meets each change of the partitions, in a cluster. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { connect as connectOverHttp } from "../../src/browser/index.ts";
 import { connect, text } from "../../src/client/index.ts";
 import type { Client, ProducerOptions } from "../../src/client/index.ts";
 import { ClusterLog } from "../../src/replica/index.ts";
@@ -112,4 +113,34 @@ test("keys are placed again, once and in order", async (t) => {
       assert.ok(forwarded.mock.callCount() > 0, "the follower has forwarded appends");
     });
   }
+
+  const { httpAddress, replica } = follower;
+  const overHttp = connectOverHttp(`http://${httpAddress}`);
+  const records = keyed(20, "after");
+
+  await t.test("by a server that is behind, without waiting for its log", async (t) => {
+    const barrier = t.mock.method(ClusterLog.prototype, "readBarrier");
+    for (const [name, known] of [
+      ["unknown", undefined],
+      ["outdated", { partitionCount: 9 }],
+    ] as const) {
+      await admin.createTopic(name, { partitions: 4 });
+      const named = t.mock.method(ClusterLog.prototype, "named", () => known);
+      barrier.mock.resetCalls();
+      await overHttp.topic(name, { partition: "all" }).produceAll(records);
+      assert.equal(barrier.mock.callCount(), 0);
+      named.mock.restore();
+      await assertPlaced(admin, name, 4, records);
+    }
+  });
+
+  await t.test("by a follower that catches up first, if the leader is older", async (t) => {
+    t.mock.getter(replica, "isPlacementChecked", () => false);
+    const appendAll = t.mock.method(leader.replica, "appendAll");
+    await admin.createTopic("older", { partitions: 4 });
+    await overHttp.topic("older", { partition: "all" }).produceAll(records);
+    const batches = appendAll.mock.calls.flatMap((call) => call.arguments[0]);
+    assert.deepEqual(new Set(batches.map(({ to }) => to.partitionCount)), new Set([undefined]));
+    await assertPlaced(admin, "older", 4, records);
+  });
 });
