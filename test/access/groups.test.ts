@@ -2,19 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as api from "../../src/api/index.ts";
-import { DEFAULT_MODEL } from "../../src/auth/index.ts";
 import { GROUPS_TOPIC } from "../../src/base/index.ts";
 import { subscription } from "../../src/groups/testing/lab.ts";
 import * as kafka from "../../src/kafka/messages/index.ts";
 import { until } from "../support/cluster.ts";
-import { startGuarded } from "../support/guarded-cluster.ts";
+import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
 import type { GuardedClient } from "../support/guarded-cluster.ts";
 import { consumeRequest, produceRequest } from "../support/log-server.ts";
 
 const [TOPIC_DENIED, GROUP_DENIED] = [29, 30];
-const MODEL = DEFAULT_MODEL.replace("p = sub, obj, act", "p = sub, obj, act, eft")
-  .replace("e = some(where (p.eft == allow))", "$& && !some(where (p.eft == deny))")
-  .replace("r.obj == p.obj", "keyMatch(r.obj, p.obj)");
 const POLICY = `
 p, root, *, administer, allow
 p, root, *, consume, allow
@@ -68,7 +64,7 @@ const described = async ({ kafka: client }: GuardedClient, groupId: string) =>
   (await client.ask(kafka.DESCRIBE_GROUPS, 2, { groups: [groupId] })).groups[0]?.errorCode;
 
 test("clients of different topics", async (t) => {
-  const { as, events } = await startGuarded(t, POLICY, { model: MODEL });
+  const { as, events } = await startGuarded(t, POLICY, { model: DENY_MODEL });
   const [root, alice, bob, carol] = [
     await as("root"),
     await as("alice"),

@@ -36,6 +36,9 @@ interface Scene {
 }
 
 async function sceneOf(t: TestContext, settings: Partial<AgentConfig> = {}): Promise<Scene> {
+  // `incomplete-reads.test.ts` checks the warnings of reads that end before the transaction.
+  t.mock.method(process, "emitWarning", () => undefined);
+  t.mock.method(console, "warn", () => undefined);
   const server = await startServer(t, { kafkaPort: "auto", ...settings });
   const client = connect(server.rpcAddress);
   t.after(() => client.close());

@@ -9,7 +9,7 @@ import { Client, credentials as grpc } from "@grpc/grpc-js";
 import type { Agent } from "../../src/agent/index.ts";
 import { CLUSTER_METHODS, CONTROL_METHODS } from "../../src/api/index.ts";
 import type { ControlMethodName } from "../../src/api/index.ts";
-import { issueCertificate } from "../../src/auth/index.ts";
+import { DEFAULT_MODEL, issueCertificate } from "../../src/auth/index.ts";
 import { silentObserver } from "../../src/base/index.ts";
 import type { Fields } from "../../src/base/index.ts";
 import { API_VERSIONS } from "../../src/kafka/messages/index.ts";
@@ -31,6 +31,14 @@ export interface GuardedClient {
   /** `route`: for example `GET /v1/topics`. */
   http(route: string, body?: object, headers?: Record<string, string>): Promise<Answered>;
 }
+
+/** Its lines end with `allow` or `deny`, and can have a pattern for the topic. */
+export const DENY_MODEL: string = DEFAULT_MODEL.replace(
+  "p = sub, obj, act",
+  "p = sub, obj, act, eft",
+)
+  .replace("e = some(where (p.eft == allow))", "$& && !some(where (p.eft == deny))")
+  .replace("r.obj == p.obj", "keyMatch(r.obj, p.obj)");
 
 export interface GuardedOptions {
   /** With more than one, gRPC and HTTP go to a follower. */
@@ -106,7 +114,7 @@ export async function startGuarded(
       },
     };
   };
-  return { cluster, events, policyFiles, as };
+  return { cluster, events, policyFiles, authority, as };
 }
 
 /** On the wire, all kinds of calls are streams. The first answer ends the call. */

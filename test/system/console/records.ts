@@ -4,6 +4,8 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { ClusterClient } from "../../../src/client/index.ts";
 import { startTestServer } from "../../../src/testing/index.ts";
+import { RawProducer, TOPIC } from "../../kafka/raw-producer.ts";
+import { KafkaClient } from "../../support/kafka-client.ts";
 import { CLIPBOARD, copiedBy, expectAccessible, MARKUP, visit } from "./rig.ts";
 
 export function recordTests(): void {
@@ -54,6 +56,19 @@ export function recordTests(): void {
     await operator.ask("EraseRecords", { from: 0 });
     await page.goto(link);
     await details.getByText("This record was erased").waitFor();
+  });
+
+  test("the list says that it lacks records behind an open transaction", async () => {
+    await using server = await startTestServer({ topics: [TOPIC] });
+    using client = await KafkaClient.open(server.kafka);
+    const producer = await RawProducer.start(client, "transfer");
+    await producer.send("open");
+    await server.client().topic(TOPIC).produce({ value: "behind" });
+    await using visitor = await visit(`${server.httpUrl}/console/topic?topic=${TOPIC}`);
+    const note = visitor.page.getByText("An open transaction holds back newer records");
+    await note.waitFor();
+    await producer.end("abort");
+    await note.waitFor({ state: "detached" });
   });
 
   test("a person pages, jumps and searches in a busy topic with a large record", async () => {

@@ -6,7 +6,7 @@ import { needsClients } from "../kafka/kafka-clients.ts";
 import { COMPACTION_FLAGS } from "../support/compaction.ts";
 import { FeatureLoad } from "./upgrade-features.ts";
 import { startReleased, upgradeAndGoBack } from "./upgrade-run.ts";
-import { readDuringTransactions } from "./upgrade-transactions.ts";
+import { assertIncompleteReads, readDuringTransactions } from "./upgrade-transactions.ts";
 import { installRelease, PRESENT } from "./upgrade.ts";
 
 test(
@@ -18,6 +18,7 @@ test(
     const archive = join(folder, "archive");
     const flags = [...COMPACTION_FLAGS, "--archive", archive];
     await using cluster = await startReleased(folder, released, flags);
+    await assertIncompleteReads(cluster);
     await using load = new FeatureLoad(cluster);
     await load.start();
     await upgradeAndGoBack(cluster, {

@@ -5,7 +5,9 @@ import { on } from "node:events";
 import { join } from "node:path";
 import kafkajs from "kafkajs";
 import type { Transaction } from "kafkajs";
+import type { IncompleteRead } from "../../../src/base/index.ts";
 import { INIT_PRODUCER_ID } from "../../../src/kafka/messages/index.ts";
+import { RawProducer } from "../../kafka/raw-producer.ts";
 import { KafkaClient } from "../../support/kafka-client.ts";
 import { cleanEnvironment } from "../../support/program.ts";
 import { until } from "../kafka/tools/until.ts";
@@ -29,6 +31,33 @@ export async function assertNoTransactions(cluster: ClusterProcesses): Promise<v
     return errorCode === LOADING || errorCode === NOT_COORDINATOR ? undefined : errorCode;
   });
   assert.equal(code, TRANSACTIONAL_ID_AUTHORIZATION_FAILED);
+}
+
+/** Servers of 0.3.0 do not tell what an open transaction holds back. The present client must still report it. */
+export async function assertIncompleteReads(cluster: ClusterProcesses): Promise<void> {
+  const name = "held";
+  const leader = await cluster.leader();
+  await using writer = cluster.only(leader);
+  await using reader = cluster.only(leader);
+  await writer.createTopic(name, { partitions: 2 });
+  using kafka = await KafkaClient.open(cluster.kafkaAddresses.split(",")[leader] ?? assert.fail());
+  const producer = await RawProducer.start(kafka, "held", name);
+  await producer.send("open");
+  await writer.topic(name, { partition: 0 }).produce({ value: "behind" });
+  const reports = async (): Promise<unknown[]> => {
+    const all: unknown[] = [];
+    const once = { follow: false, onIncomplete: (read: IncompleteRead) => all.push(read.heldBack) };
+    const topic = reader.topic(name, { partition: "all" });
+    const empty = reader.topic(name, { partition: 1 });
+    const reads = [topic.records(once), topic.search(once), topic.consumer(name, once)];
+    for (const read of [...reads, empty.search(once)])
+      for await (const each of read) assert.ok(each);
+    return all;
+  };
+  const held = [{ partition: 0, from: 0, to: 2 }];
+  assert.deepEqual(await reports(), [held, held, held]);
+  assert.equal(await producer.end("abort"), 0);
+  assert.deepEqual(await reports(), []);
 }
 
 /** The clients of a version read from a follower while two producers commit and abort overlapping transactions. */
