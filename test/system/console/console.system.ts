@@ -6,7 +6,7 @@ import { after, describe, test } from "node:test";
 import { root } from "../../support/root.ts";
 import { accessTests } from "./access.ts";
 import { groupTests } from "./groups.ts";
-import { overviewTests } from "./overview.ts";
+import { overviewTests, tabTests } from "./overview.ts";
 import { recordTests } from "./records.ts";
 import { closeBrowser, needsBrowser } from "./rig.ts";
 import { topicTests } from "./topics.ts";
@@ -19,12 +19,15 @@ test("the console has at most 150 KB compressed", () => {
   assert.ok(assets.length >= 2 && bytes <= 150_000, `${files.join(", ")} have ${bytes} bytes`);
 });
 
-// The tests mostly wait for the next poll of a page.
-describe("the console", { ...needsBrowser, concurrency: 3 }, () => {
+describe("the console", needsBrowser, () => {
   after(closeBrowser);
-  overviewTests();
-  topicTests();
-  recordTests();
-  groupTests();
-  accessTests();
+  // These tests mostly wait for the next poll of a page.
+  describe("in one tab", { concurrency: 3 }, () => {
+    overviewTests();
+    topicTests();
+    recordTests();
+    groupTests();
+    accessTests();
+  });
+  tabTests();
 });

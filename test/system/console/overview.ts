@@ -77,7 +77,10 @@ export function overviewTests(): void {
     await fact("Lag").getByText("None").waitFor();
     assert.equal(await fact("Location").innerText(), location);
   });
+}
 
+/** Eight tabs take all the processor time of a small machine, so no other test of the console runs beside this one. */
+export function tabTests(): void {
   test("eight tabs keep working, and a hidden one sends nothing", async () => {
     await using server = await startTestServer({ topics: ["orders"] });
     const urlOf = (path: string): string => `${server.httpUrl}/console/${path}`;
@@ -86,9 +89,13 @@ export function overviewTests(): void {
     const setHidden = (value: boolean): Promise<unknown> =>
       hidden.evaluate(`Object.defineProperty(document, "hidden", { value: ${value}, configurable: true });
         document.dispatchEvent(new Event("visibilitychange"))`);
-    const tabs = await Promise.all(Array.from({ length: 7 }, () => context.newPage()));
-    await Promise.all(tabs.map((tab) => tab.goto(urlOf("topic?topic=orders"))));
-    await Promise.all(tabs.map((tab) => untilFigure(tab, "Records", "0")));
+    const tabs: Page[] = [];
+    while (tabs.length < 7) {
+      const tab = await context.newPage();
+      tabs.push(tab);
+      await tab.goto(urlOf("topic?topic=orders"));
+      await untilFigure(tab, "Records", "0");
+    }
     await untilFigure(hidden, "Topics", "2");
     await setHidden(true);
     const requests: string[] = [];
