@@ -1,12 +1,13 @@
 /**
- * A client of a cluster whose servers are upgraded: `upgrade-client.ts MODULE ADDRESSES NAME`. MODULE is the compiled
- * client of some version. Two versions cannot share a process, because both register the scheme `proglog`.
+ * A client of a cluster whose servers are upgraded: `upgrade-client.ts MODULE ADDRESSES NAME VERSION`. MODULE is
+ * the compiled client of that version. Two versions cannot share a process, because both register the scheme `proglog`.
  *
  * It appends and follows the log until it receives a message. Then it compares its acknowledgements with the log. It
  * sends a message whenever all writers and the follower have advanced, and for each append with an unknown outcome. Any
  * other failed call ends the process with an error.
  */
 import assert from "node:assert/strict";
+import http2, { type ClientHttp2Session, type ClientHttp2Stream } from "node:http2";
 import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import type { connect as Connect, LogRecord, ProglogError } from "../../../src/client/index.ts";
@@ -19,7 +20,12 @@ const BREATH_MS = 20;
 /** The client says where it waits, before its reader leaves a silent server. */
 const LATE_MS = 25_000;
 
-const [module = "", addresses = "", name = ""] = process.argv.slice(2);
+const [module = "", addresses = "", name = "", version = ""] = process.argv.slice(2);
+/** The newest call of the follower, as HTTP/2 has it. */
+let reading: { url: string; session: ClientHttp2Session; stream: ClientHttp2Stream } | undefined;
+let reader = new AbortController();
+let restarts = 0;
+watchStreams();
 const { connect } = (await import(pathToFileURL(module).href)) as { connect: typeof Connect };
 const client = connect(addresses);
 const over = new AbortController();
@@ -32,7 +38,7 @@ const PARTS = ["a", "b", "p", "follower"];
 /** The parts that have not advanced since the last message. */
 let awaited = new Set(PARTS);
 let phase = "writing";
-const late = setTimeout(sayProgress, LATE_MS).unref();
+const late = setTimeout(() => void onLate(), LATE_MS).unref();
 
 /** One part that hangs stops the messages, so that the test fails in the step that caused it. */
 function advanced(part: string): void {
@@ -92,11 +98,19 @@ async function writeAll(): Promise<void> {
 }
 
 async function follow(): Promise<void> {
-  for await (const record of client.records({ from: "start", follow: true })) {
-    assert.equal(record.offset, followed.length, "the stream has each offset once");
-    followed.push(textOf(record));
-    advanced("follower");
-    if (followed.at(-1) === lastValue) return;
+  const { signal } = reader;
+  const from = followed.length === 0 ? "start" : followed.length;
+  try {
+    for await (const record of client.records({ from, follow: true, signal })) {
+      assert.equal(record.offset, followed.length, "the stream has each offset once");
+      followed.push(textOf(record));
+      advanced("follower");
+      if (followed.at(-1) === lastValue) return;
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error;
+    reader = new AbortController();
+    await follow();
   }
 }
 
@@ -111,10 +125,43 @@ async function compare(): Promise<void> {
   assert.equal(textOf(await client.read(followed.length - 1)), lastValue);
 }
 
-function sayProgress(): void {
-  const hasFollowed = followed.includes(lastValue);
-  const progress = { name, phase, awaited: [...awaited], hasFollowed, followed: followed.length };
-  process.stderr.write(`the client is late: ${JSON.stringify(progress)}\n`);
+function watchStreams(): void {
+  const connectSession = http2.connect;
+  http2.connect = ((url: string, options?: http2.ClientSessionOptions) => {
+    const session = connectSession(url, options);
+    const request = session.request.bind(session);
+    session.request = (headers, ...more) => {
+      const stream = request(headers, ...more);
+      const isRead = JSON.stringify(headers).includes("/ConsumeBatches");
+      if (isRead) reading = { url, session, stream };
+      return stream;
+    };
+    return session;
+  }) as typeof http2.connect;
+}
+
+/**
+ * Says where the client waits. The reader of 0.1.0 never leaves a silent stream, so it is started again, once, unless
+ * a server of a later version holds its stream: a fault between two programs of 0.1.0 cannot be corrected.
+ */
+async function onLate(): Promise<void> {
+  const open = reading?.stream.closed === false ? reading : undefined;
+  const metrics = open === undefined ? "" : await (await fetch(`${open.url}/metrics`)).text();
+  const server = /^proglog_build_info.*\bversion="([^"]+)"/m.exec(metrics)?.[1];
+  const state = {
+    name,
+    phase,
+    awaited: [...awaited],
+    followed: followed.length,
+    url: reading?.url,
+    server,
+    stream: open?.stream.state,
+    isPaused: open?.stream.isPaused(),
+    session: open?.session.state,
+  };
+  process.stderr.write(`the client is late: ${JSON.stringify(state)}\n`);
+  const isAll010 = version === "0.1.0" && (open === undefined || server === "0.1.0");
+  if (isAll010 && awaited.has("follower") && ++restarts === 1) reader.abort();
 }
 
 process.once("message", () => over.abort());

@@ -11,6 +11,8 @@ import type { ClusterProcesses } from "../support/cluster.ts";
 
 /** The compiled programs of a version. */
 export interface Version {
+  /** The number of a release. */
+  readonly release?: string;
   /** The command line. */
   readonly main: string;
   /** The module with the client. */
@@ -30,7 +32,8 @@ export const PRESENT: Version = { main: MAIN, client: join(root, "dist", "client
 export function installRelease(folder: string, version: "0.1.0" | "0.2.0" | "0.3.0"): Version {
   installOffline(folder, join(root, "test", "fixtures", `release-${version}`, "package.tar.gz"));
   const dist = join(folder, "node_modules", "proglog", "dist");
-  return { main: join(dist, "cli", "main.js"), client: join(dist, "client", "index.js") };
+  const [main, client] = [join(dist, "cli", "main.js"), join(dist, "client", "index.js")];
+  return { release: version, main, client };
 }
 
 /** Installs a version on one server after another, on the leader last. Clients make progress around each step. */
@@ -81,10 +84,10 @@ export class VersionClient implements AsyncDisposable {
   readonly #ended: Promise<void>;
   #finished: (() => void) | undefined;
 
-  constructor({ client }: Version, addresses: readonly string[], name: string) {
+  constructor({ client, release = "" }: Version, addresses: readonly string[], name: string) {
     const program = join(import.meta.dirname, "upgrade-client.ts");
     const env = cleanEnvironment();
-    this.#child = fork(program, [client, addresses.join(","), name], { env });
+    this.#child = fork(program, [client, addresses.join(","), name, release], { env });
     this.#child.on("message", (what) => {
       if (what === "acknowledged") this.#acks.take();
       else if (what === "finished") this.#finished?.();
