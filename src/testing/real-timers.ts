@@ -1,6 +1,6 @@
 /**
- * Node's own timers and clocks, also if a test runner has installed fake ones before this file is
- * loaded. `scripts/bundle.mjs` binds the global names to these, in the code of proglog and of its
+ * The runtime's own timers and clocks, also if a test runner has installed fake ones before this file
+ * is loaded. `scripts/bundle.mjs` binds the global names to these, in the code of proglog and of its
  * bundled dependencies. No source imports this file.
  */
 import { createRequire } from "node:module";
@@ -15,11 +15,18 @@ type Callback = (...args: unknown[]) => void;
 /** Jest runs tests in a context with copies of the globals, and replaces only the copies. */
 const outside = runInThisContext("globalThis") as typeof globalThis;
 
+/** The method of an object's class, which a spy leaves alone. In Bun, the object itself has it. */
+function methodOf<T extends object, Name extends keyof T>(object: T, name: Name): T[Name] {
+  const method = (Object.getPrototypeOf(object) as Partial<T>)[name] ?? object[name];
+  return (method as Callback).bind(object) as T[Name];
+}
+
 /** Runners replace the functions of `node:timers/promises`, but not those that these methods call. */
-const scheduling = Object.getPrototypeOf(promises.scheduler) as {
-  wait(ms: number, options?: TimerOptions): Promise<void>;
-  yield(): Promise<void>;
-};
+const wait = methodOf(promises.scheduler, "wait") as (
+  ms: number,
+  options?: TimerOptions,
+) => Promise<void>;
+const yieldTurn = methodOf(promises.scheduler, "yield");
 
 /** The clock of `@sinonjs/fake-timers` (sinon, Jest, Vitest) keeps the function that it replaced. */
 function unfaked<T>(name: string, found: T): T {
@@ -33,13 +40,13 @@ function isNative(code: unknown): boolean {
 
 /** `setTimeout` of `node:timers/promises`. */
 export async function delay<T>(ms = 1, value?: T, options?: TimerOptions): Promise<T | undefined> {
-  await scheduling.wait.call(promises.scheduler, ms, options);
+  await wait(ms, options);
   return value;
 }
 
 /** `setImmediate` of `node:timers/promises`. */
 export async function nextTurn<T>(value?: T): Promise<T | undefined> {
-  await scheduling.yield.call(promises.scheduler);
+  await yieldTurn();
   return value;
 }
 
@@ -138,8 +145,9 @@ type Timers = Pick<typeof timers, `${"set" | "clear"}${"Timeout" | "Interval" | 
 
 function realTimer<Name extends keyof Timers>(name: Name): Timers[Name] {
   const found = unfaked(name, timers[name]);
-  // Node's functions are written in JavaScript. Those of `node:test` are bound methods.
-  return isNative(found) ? (REBUILT[name] as unknown as Timers[Name]) : found;
+  // The functions of `node:test` are bound methods. Those of Bun are native too, but have their names.
+  const isMocked = isNative(found) && found.name !== name;
+  return isMocked ? (REBUILT[name] as unknown as Timers[Name]) : found;
 }
 
 export const setTimeout: Timers["setTimeout"] = realTimer("setTimeout");
@@ -158,10 +166,8 @@ export const queueMicrotask: typeof outside.queueMicrotask = unfaked(
   outside.queueMicrotask,
 );
 
-/** `performance.now`. A spy is a property of the object, and leaves its class alone. */
-export const monotonicNow: () => number = (
-  Object.getPrototypeOf(performance) as typeof performance
-).now.bind(performance);
+/** `performance.now`. */
+export const monotonicNow: () => number = methodOf(performance, "now");
 
 /** A fake `Date` returns instances of the real class, or of a subclass. */
 function realDate(): DateConstructor {
