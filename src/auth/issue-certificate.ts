@@ -4,7 +4,7 @@ import { isIP } from "node:net";
 import type * as X509 from "@peculiar/x509";
 import { ProglogError } from "../base/index.ts";
 import { ANY_PEER, peerUri } from "./identity.ts";
-import { readPair } from "./pem.ts";
+import { readAnyPair } from "./pem.ts";
 
 /** A certificate and its key, both in PEM. */
 export interface KeyPairPem {
@@ -151,7 +151,7 @@ async function keyPem(key: webcrypto.CryptoKey): Promise<string> {
  * `CONFIGURATION`.
  */
 function readSigner({ cert, key }: KeyPairPem) {
-  const pair = readPair(
+  const pair = readAnyPair(
     { name: "the authority's certificate", bytes: Buffer.from(cert) },
     { name: "the authority's key", bytes: Buffer.from(key) },
   );

@@ -52,8 +52,19 @@ export function readCertificates(source: PemSource): X509Certificate[] {
   });
 }
 
-/** A certificate and its key, which may be in the same file. Throws `CONFIGURATION`. */
+/** A certificate and its key for TLS, which may be in the same file. Throws `CONFIGURATION`. */
 export function readPair(cert: PemSource, key: PemSource): PemPair {
+  const pair = readAnyPair(cert, key);
+  try {
+    createSecureContext(pair.pem);
+  } catch (cause) {
+    throw invalid(`${cert.name}, ${key.name}: ${ProglogError.from(cause).message}`, cause);
+  }
+  return pair;
+}
+
+/** Like `readPair`, also for an authority, whose certificate Bun rejects in a TLS context. */
+export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
   const [certificate, ...chain] = readCertificates(cert) as [X509Certificate, ...X509Certificate[]];
   const keyText = pemText(key, "a private key");
   const keyObject = readKey(key.name, keyText);
@@ -66,11 +77,6 @@ export function readPair(cert: PemSource, key: PemSource): PemPair {
     );
   }
   const pem = { cert: pemText(cert, "a certificate"), key: keyText };
-  try {
-    createSecureContext(pem);
-  } catch (cause) {
-    throw invalid(`${cert.name}, ${key.name}: ${ProglogError.from(cause).message}`, cause);
-  }
   return { certificate, chain, key: keyObject, pem };
 }
 

@@ -88,7 +88,9 @@ function isValidFor(certificate: X509Certificate, needed: readonly string[]): bo
 }
 
 function checkUsage(file: string, certificate: X509Certificate, role: TlsRole): void {
-  if (isValidFor(certificate, USAGES[role])) return;
+  // Deno has the names of the basic usages there. A wrong certificate then fails at the handshake.
+  const isUnknown = (certificate.keyUsage as string[] | undefined)?.some((use) => !/^\d/.test(use));
+  if (isUnknown === true || isValidFor(certificate, USAGES[role])) return;
   const ends = role === "server" ? "servers" : "both ends of a connection";
   throw invalid(`${file} has a certificate that is not valid for ${ends}`);
 }

@@ -6,7 +6,7 @@ import {
   createPkcs12,
   isClientCertificate,
   isClientName,
-  readPair,
+  readAnyPair,
   isClusterName,
   issueCertificate,
 } from "../../auth/index.ts";
@@ -139,7 +139,7 @@ async function readFiles(
 ): Promise<PemPair> {
   try {
     const [certificate, privateKey] = [await readFile(cert), await readFile(key)];
-    return readPair({ name: cert, bytes: certificate }, { name: key, bytes: privateKey });
+    return readAnyPair({ name: cert, bytes: certificate }, { name: key, bytes: privateKey });
   } catch (cause) {
     const { message } = ProglogError.from(cause);
     const sentence = `${what} cannot be read: ${message}; ${advice}`;
