@@ -7,13 +7,14 @@
  *     bundle/<folder>/index.js   an entry point for `require`
  *     <entry>/index.js           an entry point for `import`, with the same classes
  *     browser/, base/            the client for web pages
- *     console/                   the console
+ *     console/                   the console, for a server that runs from src/
  *     cli/main.js                the command line
  *
+ * The entry points read no file of the package, so an application can put them into its own bundle.
  * docs/architecture.md gives the reasons.
  */
 import * as fs from "node:fs";
-import { createRequire } from "node:module";
+import { createRequire, isBuiltin } from "node:module";
 import * as path from "node:path";
 import { build } from "esbuild";
 import { buildConsole } from "./console.mjs";
@@ -44,11 +45,12 @@ const LIBRARIES = [
   "zstddec",
 ];
 
-/** Libraries read these from `../../proto`, which is why each library is two folders deep. */
-const PROTO_FOLDERS = {
-  health: "grpc-health-check/proto/health",
-  grpc: "@grpc/reflection/build/proto/grpc",
-};
+/** The files that libraries read with `@grpc/proto-loader`. */
+const PROTO_FILES = [
+  "grpc-health-check/proto/health/v1/health.proto",
+  "@grpc/reflection/build/proto/grpc/reflection/v1/reflection.proto",
+  "@grpc/reflection/build/proto/grpc/reflection/v1alpha/reflection.proto",
+];
 
 const dist = path.resolve(process.argv[2]);
 const out = path.join(dist, "bundle");
@@ -61,6 +63,7 @@ const INSTALLED = [
   path.join(source, "archive", "stores", "s3", "installed-aws.ts"),
 ];
 const SCHEMAS = path.join(source, "api", "schemas.ts");
+const BUILT_CONSOLE = path.join(source, "http", "console-built.ts");
 const REAL_TIMERS = path.join(source, "testing", "real-timers.ts");
 
 /** The names of the files in `bundle/`, by their sources. Folders import each other only through these. */
@@ -87,6 +90,11 @@ const DEFERRED = [
 
 const TIMERS = "setTimeout, setInterval, setImmediate, clearTimeout, clearInterval, clearImmediate";
 
+const protoTexts = PROTO_FILES.map((file) => [
+  file.split("/").slice(-2).join("/"),
+  fs.readFileSync(path.join(root, "node_modules", file), "utf8"),
+]);
+
 /** Modules that exist only in the bundle. */
 const GENERATED = {
   globals: `
@@ -99,10 +107,24 @@ const GENERATED = {
     const url = typeof __filename === "string" ? pathToFileURL(__filename).href : undefined;
     export { url as "import.meta.url" };`,
   nothing: "export {};",
+  "proto-texts": `
+    import { fromJSON } from "@grpc/proto-loader";
+    import { parse } from "protobufjs";
+    const texts = new Map(${JSON.stringify(protoTexts)});
+    export function loadSync(file, options) {
+      const text = texts.get(file.split(/[\\\\/]/).slice(-2).join("/"));
+      return fromJSON(parse(text, options).root.toJSON(), options);
+    }`,
   "node:timers": `export { ${TIMERS} } from "real-timers";`,
   "node:timers/promises":
     'export { delay as setTimeout, nextTurn as setImmediate } from "real-timers";',
 };
+
+/** Replaces `BUILT_CONSOLE`. */
+const CONSOLE_FROM_MODULE = `export async function builtConsole() {
+  const files = require("console-files");
+  return new Map(files.map(([name, text]) => [name, Buffer.from(text, "base64")]));
+}`;
 
 /** A source has this line to load a library on use. Without it, esbuild follows the calls. */
 const OWN_REQUIRE = "const require = createRequire(import.meta.url);";
@@ -173,12 +195,14 @@ function linking(up) {
   const resolvePackage = ({ path: name, importer, kind }) => {
     if (kind === "entry-point" && LIBRARIES.includes(name)) return undefined;
     if (INSTALLED.includes(importer)) return { external: true };
-    if (name === "real-timers") return linked(name);
+    if (name === "real-timers" || name === "console-files") return linked(name);
     if (name === "@opentelemetry/api" && importer.startsWith(CLIENT)) {
       return linked("shared-opentelemetry-api");
     }
-    // grpc-js loads this only for services that proglog does not have.
-    if (name === "@grpc/proto-loader" && importer.includes("grpc-js")) return generated("nothing");
+    if (name === "@grpc/proto-loader" && importer !== "proto-texts") {
+      // grpc-js loads this only for services that proglog does not have.
+      return generated(importer.includes("grpc-js") ? "nothing" : "proto-texts");
+    }
     if (LIBRARIES.includes(name)) return linked(libraryFile(name));
     if (name === CONVENTIONS && kind === "require-call") return usedConventions(importer);
     return Object.hasOwn(GENERATED, name) ? generated(name) : undefined;
@@ -204,11 +228,33 @@ function linking(up) {
       resolveDir: root,
     }));
     plugin.onLoad({ filter: /\.ts$/ }, ({ path: file }) => ({
-      contents: fs.readFileSync(file, "utf8").replace(OWN_REQUIRE, ""),
+      contents:
+        file === BUILT_CONSOLE
+          ? CONSOLE_FROM_MODULE
+          : fs.readFileSync(file, "utf8").replace(OWN_REQUIRE, ""),
       loader: "ts",
     }));
   };
   return { name: "linking", setup };
+}
+
+/**
+ * Builds CommonJS that gets Node's modules without `require`. If an application bundles it into an
+ * ES module, there is no `require`. Node 21 to 22.2 have only `require`.
+ */
+async function buildCommonJs(options) {
+  const result = await build({ ...options, format: "cjs", write: false });
+  for (const { path: file, text } of result.outputFiles) {
+    // `lineLimit` can break a line after the parenthesis, and within a string.
+    const replaced = text.replace(/(?<![\w$.])require\(\s*"([^"]+)"\)/g, (call, quoted) => {
+      const name = quoted.replaceAll("\\\n", "");
+      return isBuiltin(name)
+        ? `(globalThis.process.getBuiltinModule?.("${name}") ?? ${call})`
+        : call;
+    });
+    write(file, replaced);
+  }
+  return result;
 }
 
 /** Leaves one import in the output, with the path that it has there. */
@@ -244,7 +290,6 @@ const forPages = { ...common, target: "es2023" };
 const forNode = { ...common, platform: "node", target: "node20.19" };
 const asCommonJs = {
   ...forNode,
-  format: "cjs",
   mainFields: ["module", "main"],
   inject: ["globals", "location"],
   // Jest rejects `import()` unless Node is started with a flag.
@@ -252,25 +297,26 @@ const asCommonJs = {
 };
 
 const results = await Promise.all([
-  build({
+  buildCommonJs({
     ...asCommonJs,
     entryPoints: [...MODULES].map(([file, name]) => ({ in: file, out: name })),
     outdir: out,
     footer: { js: PLAIN_EXPORTS },
     plugins: [linking(".")],
   }),
-  build({
+  buildCommonJs({
     ...forNode,
-    format: "cjs",
     entryPoints: [REAL_TIMERS],
     outdir: out,
     footer: { js: PLAIN_EXPORTS },
   }),
-  build({
+  buildCommonJs({
     ...asCommonJs,
     entryPoints: LIBRARIES.map((name) => ({ in: name, out: libraryFile(name) })),
     outdir: out,
     plugins: [linking("../..")],
+    // Libraries use it only for the paths of `PROTO_FILES`, and an ES module has none.
+    define: { __dirname: '"/"' },
     // Names stay as they are, for stack traces.
     minifyWhitespace: true,
     lineLimit: 200,
@@ -296,15 +342,15 @@ const results = await Promise.all([
     entryPoints: ["src/browser/index.ts"],
     outfile: path.join(out, "browser", "index.js"),
   }),
-  buildConsole(dist),
+  buildConsole(dist).then((result) => {
+    const files = [...result.files].map(([name, bytes]) => [name, bytes.toString("base64")]);
+    write(path.join(out, "console-files.js"), `module.exports = ${JSON.stringify(files)};\n`);
+    return result;
+  }),
   // esbuild has printed its errors.
 ]).catch((error) => (error.errors === undefined ? Promise.reject(error) : process.exit(1)));
 
 write(path.join(out, "package.json"), '{ "type": "commonjs" }\n');
-for (const [name, folder] of Object.entries(PROTO_FOLDERS)) {
-  const from = path.join(root, "node_modules", folder);
-  fs.cpSync(from, path.join(out, "proto", name), { recursive: true });
-}
 const packages = bundledPackages(results.map(({ metafile }) => metafile));
 write(path.join(out, "LICENSES.txt"), licences(packages));
 write(path.join(out, "sbom.cdx.json"), sbom(packages));

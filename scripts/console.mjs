@@ -10,7 +10,7 @@ import { root, write } from "./layout.mjs";
 
 const source = path.join(root, "src", "console");
 
-/** Resolves with the result of esbuild, whose metafile names the bundled packages. */
+/** Resolves with the metafile of esbuild, which names the bundled packages, and the files by name. */
 export async function buildConsole(dist) {
   const out = path.join(dist, "console");
   const result = await build({
@@ -30,12 +30,14 @@ export async function buildConsole(dist) {
     metafile: true,
     logLevel: "warning",
   });
+  const files = new Map();
   let page = fs.readFileSync(path.join(source, "index.html"), "utf8");
   for (const { path: file, contents } of result.outputFiles) {
-    write(`${file}.gz`, gzipSync(contents, { level: 9 }));
     const name = path.basename(file);
+    files.set(`assets/${name}.gz`, gzipSync(contents, { level: 9 }));
     page = page.replace(`"${name.replace(/-\w+\./, ".")}"`, `"/console/assets/${name}"`);
   }
-  write(path.join(out, "index.html"), page);
-  return result;
+  files.set("index.html", Buffer.from(page));
+  for (const [name, bytes] of files) write(path.join(out, name), bytes);
+  return { metafile: result.metafile, files };
 }

@@ -4,12 +4,10 @@
  * allocate more. This file is imported when the first zstd batch is read.
  */
 import { once } from "node:events";
-import { createRequire } from "node:module";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { pathToFileURL } from "node:url";
 import { Worker } from "node:worker_threads";
 import type { ZSTDDecoder } from "zstddec";
-import { concatBytes, Semaphore } from "../base/index.ts";
+import { assert, concatBytes, Semaphore } from "../base/index.ts";
 import { damaged, tooLarge } from "./failures.ts";
 import * as limits from "./limits.ts";
 import { measureZstdFrames } from "./zstd-frame.ts";
@@ -20,20 +18,34 @@ import { measureZstdFrames } from "./zstd-frame.ts";
  */
 const LAST_FRAME = Uint8Array.of(0x28, 0xb5, 0x2f, 0xfd, 0x20, 1, 9, 0, 0, 0);
 
+/**
+ * Does what `ZSTDDecoder.decode` does, with the compiled WebAssembly. The thread cannot import the
+ * library, which has no file of its own in the bundle of an application.
+ */
 const WORKER_SOURCE = `
-  const { parentPort, workerData } = require("node:worker_threads");
-  import(workerData).then(async ({ ZSTDDecoder }) => {
-    const decoder = new ZSTDDecoder();
-    delete globalThis.fetch;
-    await decoder.init();
+  import("node:worker_threads").then(({ parentPort, workerData }) => {
+    const env = { emscripten_notify_memory_growth() {} };
+    const { exports } = new WebAssembly.Instance(workerData, { env });
+    const { memory, malloc, free, ZSTD_decompress } = exports;
     parentPort.on("message", ({ frames, bytesMax }) => {
-      const content = decoder.decode(frames, bytesMax);
+      const [from, to] = [malloc(frames.length), malloc(bytesMax)];
+      if (from === 0 || to === 0) throw new Error("there is no memory to decompress a zstd batch");
+      new Uint8Array(memory.buffer).set(frames, from);
+      const length = Math.max(0, ZSTD_decompress(to, bytesMax, from, frames.length));
+      const content = new Uint8Array(memory.buffer).slice(to, to + length);
+      free(from);
+      free(to);
       parentPort.postMessage(content, [content.buffer]);
     });
   });`;
 
-const require = createRequire(import.meta.url);
-let loaded: Promise<ZSTDDecoder> | undefined;
+interface Library {
+  readonly decoder: ZSTDDecoder;
+  /** The `WebAssembly.Module` of the decoder. */
+  readonly compiled: unknown;
+}
+
+let loaded: Promise<Library> | undefined;
 const workerTurns = new Semaphore(1);
 let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefined;
 
@@ -45,7 +57,7 @@ export async function inflateZstd(block: Uint8Array, bytesMax: number): Promise<
   const frames = concatBytes([block, LAST_FRAME]);
   let content: Uint8Array = new Uint8Array(0);
   if (size.bytesMin <= limits.zstdInlineBytesMax) {
-    const decoder = await loadedDecoder();
+    const { decoder } = await loadedLibrary();
     await nextTurn();
     content = decoder.decode(frames, Math.min(roomBytes, limits.zstdInlineBytesMax) + 1);
   }
@@ -58,19 +70,26 @@ export async function inflateZstd(block: Uint8Array, bytesMax: number): Promise<
 }
 
 /** After a failure, the next call tries again: the process may only have run out of file descriptors. */
-function loadedDecoder(): Promise<ZSTDDecoder> {
+function loadedLibrary(): Promise<Library> {
   return (loaded ??= load().catch((error: unknown) => {
     loaded = undefined;
     throw error;
   }));
 }
 
-async function load(): Promise<ZSTDDecoder> {
+async function load(): Promise<Library> {
   // Not at the top of the file: a module that has failed to load is never loaded again.
   const library = await import("zstddec");
   const decoder = new library.ZSTDDecoder();
+  const adopt = decoder._init.bind(decoder);
+  let compiled: unknown;
+  decoder._init = (result: { readonly module: unknown }) => {
+    compiled = result.module;
+    adopt(result);
+  };
   await initWithoutFetch(decoder);
-  return decoder;
+  assert(compiled !== undefined, "only this file initializes the library");
+  return { decoder, compiled };
 }
 
 /**
@@ -89,8 +108,9 @@ function initWithoutFetch(decoder: ZSTDDecoder): Promise<unknown> {
 
 /** The memory of WebAssembly never shrinks, so the thread ends when it is not used. */
 async function decodeInWorker(frames: Uint8Array, bytesMax: number): Promise<Uint8Array> {
+  const { compiled } = await loadedLibrary();
   clearTimeout(idle?.timer);
-  const worker = idle?.worker ?? startWorker();
+  const worker = idle?.worker ?? startWorker(compiled);
   idle = undefined;
   worker.ref();
   worker.postMessage({ frames, bytesMax });
@@ -105,8 +125,7 @@ async function decodeInWorker(frames: Uint8Array, bytesMax: number): Promise<Uin
   return content;
 }
 
-function startWorker(): Worker {
-  const workerData = pathToFileURL(require.resolve("zstddec")).href;
+function startWorker(workerData: unknown): Worker {
   // The options of the program, such as loaders and preloaded modules, are not for this thread.
   return new Worker(WORKER_SOURCE, { eval: true, execArgv: [], workerData });
 }

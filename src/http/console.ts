@@ -1,19 +1,18 @@
 /** The files of the console. They are the same for all clients; its data comes from the API. */
 import { createHash } from "node:crypto";
-import { readdir, readFile, stat } from "node:fs/promises";
 import type { IncomingMessage } from "node:http";
-import { extname, join, sep } from "node:path";
-import { fileURLToPath } from "node:url";
+import { extname } from "node:path";
 import { gunzipSync } from "node:zlib";
 import { quote } from "../api/index.ts";
 import { ProglogError, withFields } from "../base/index.ts";
 import { declaredLength } from "./body.ts";
+import { builtConsole } from "./console-built.ts";
+import { PAGE, readConsoleDirectory } from "./console-directory.ts";
 import type { Exchange } from "./exchange.ts";
 import type { Headers } from "./origin.ts";
 
 export const CONSOLE_PATH = "/console";
 const HOME = `${CONSOLE_PATH}/`;
-const PAGE = "index.html";
 /** The files in this folder have a hash of their content in their names. */
 const ASSETS = "assets/";
 
@@ -76,7 +75,7 @@ export class ConsoleFiles {
   readonly #directory: string | undefined;
   #files: Promise<Files> | undefined;
 
-  /** Default: the folder of this package. */
+  /** Default: the console of this package. */
   constructor(directory?: string) {
     this.#directory = directory;
   }
@@ -128,18 +127,14 @@ function nameIn(files: Files, path: string): string {
   throw new ProglogError("UNKNOWN_METHOD", message);
 }
 
-async function readFiles(given: string | undefined): Promise<Files> {
-  // The package is two folders above both `src/http/` and `dist/bundle/`.
-  const directory = given ?? fileURLToPath(new URL("../../dist/console", import.meta.url));
-  await stat(join(directory, PAGE));
+async function readFiles(directory: string | undefined): Promise<Files> {
+  const stored = await (directory === undefined ? builtConsole() : readConsoleDirectory(directory));
   const files = new Map<string, ConsoleFile>();
   const add = (name: string, bytes: Buffer): void => {
     const etag = `"${createHash("sha256").update(bytes).digest("base64url").slice(0, 22)}"`;
-    files.set(name.replaceAll(sep, "/"), { bytes, etag });
+    files.set(name, { bytes, etag });
   };
-  for (const name of await readdir(directory, { recursive: true })) {
-    if (extname(name) === "") continue;
-    const bytes = await readFile(join(directory, name));
+  for (const [name, bytes] of stored) {
     add(name, bytes);
     if (name.endsWith(GZIP_SUFFIX)) add(name.slice(0, -GZIP_SUFFIX.length), gunzipSync(bytes));
   }
