@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync, writeFileSync } from "node:fs";
+import { readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { get } from "node:https";
 import type { IncomingMessage } from "node:http";
@@ -16,7 +16,7 @@ import { freePorts, makeFolder, runProgram, startProgram } from "../support/prog
 const REFLECTION = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo";
 /** A request with the field `list_services`. */
 const LIST_SERVICES = Buffer.of(7 * 8 + 2, 0);
-/** Content above 1 MiB is decompressed in a worker thread, which loads the library itself. */
+/** Content above 1 MiB is decompressed in a worker thread. */
 const LARGE_BYTES = 2_000_000;
 const INFLATE = `
 const { inflateInPieces } = require("./node_modules/proglog/dist/bundle/compression.js");
@@ -35,15 +35,27 @@ async function startCollector(t: TestContext): Promise<{ url: string; bodies: Bu
   return { url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`, bodies };
 }
 
+interface Runtime {
+  /** The command and arguments before the file of the command line. Default: its first line decides. */
+  readonly launcher?: readonly string[];
+  readonly env?: Readonly<Record<string, string>>;
+}
+
 /**
  * Uses each library that the package in `project` loads only on use: for certificates, a settings
  * file, an access list, metrics, traces, reflection and zstd.
  */
-export async function useLibraries(t: TestContext, project: string): Promise<void> {
+export async function useLibraries(
+  t: TestContext,
+  project: string,
+  runtime: Runtime = {},
+): Promise<void> {
   const folder = makeFolder(t);
   const at = (name: string): string => join(folder, name);
   const main = join(project, "node_modules", ".bin", "proglog");
-  const proglog = (...args: string[]): string => runProgram(main, args, { cwd: folder });
+  const [command = main, ...before] = [...(runtime.launcher ?? []), realpathSync(main)];
+  const proglog = (...args: string[]): string =>
+    runProgram(command, [...before, ...args], { cwd: folder, env: { ...runtime.env } });
 
   proglog("certs", "init", "--dir", folder);
   const issue = ["certs", "issue", "--dir", folder, "--kind"];
@@ -57,9 +69,13 @@ export async function useLibraries(t: TestContext, project: string): Promise<voi
       "server-tls-key-file: localhost-key.pem\nacl-policy-file: policy.csv\ntrace-sampling: 1\n",
   );
   const collector = await startCollector(t);
-  const env = { ...freePorts(at("data")), OTEL_EXPORTER_OTLP_ENDPOINT: collector.url };
-  const args = ["agent", "--config-file", "proglog.yaml"];
-  const server = await startProgram(t, main, args, { cwd: folder, env });
+  const env = {
+    ...runtime.env,
+    ...freePorts(at("data")),
+    OTEL_EXPORTER_OTLP_ENDPOINT: collector.url,
+  };
+  const args = [...before, "agent", "--config-file", "proglog.yaml"];
+  const server = await startProgram(t, command, args, { cwd: folder, env });
 
   const as = (name: string): string[] =>
     `--address ${server.grpc} --tls-ca-file ca.pem --tls-cert-file ${name}.pem --tls-key-file ${name}-key.pem`.split(
