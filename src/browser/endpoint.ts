@@ -131,6 +131,33 @@ export class Endpoint {
     }
   }
 
+  /**
+   * Whether a following stream that has ended had nothing to send. Proxies end such streams, and that
+   * must not use up the attempts of a reader. `path` is the request that resumes the stream.
+   */
+  async wasQuiet(
+    path: string,
+    beganMs: number,
+    { code }: ProglogError,
+    signal: AbortSignal | undefined,
+  ): Promise<boolean> {
+    if (code !== "UNAVAILABLE" && code !== "DEADLINE_EXCEEDED") return false;
+    // Otherwise occasional restarts over days would use up the attempts.
+    if (performance.now() - beganMs > limits.sseHeartbeatMs) return true;
+    // A server ends a stream after a temporary error just as a proxy does. A read that does not follow
+    // tells them apart: it is empty only if the server is up to date and has no further record.
+    const query = queryOf(path);
+    query.set("follow", "false");
+    query.set("limit", "1");
+    try {
+      const response = await this.#request(`/v1/records?${query}`, {}, signal);
+      return (await response.text()) === "";
+    } catch (caught) {
+      // The reader waits for an offset beyond the end.
+      return this.errorOf(caught, signal).code === "OFFSET_OUT_OF_RANGE";
+    }
+  }
+
   errorOf(caught: unknown, signal: AbortSignal | undefined): ProglogError {
     return errorOfFetch(caught, this.#base, signal);
   }
@@ -148,7 +175,7 @@ export class Endpoint {
     });
     const count = response.headers.get(PARTITIONS_HEADER);
     if (count !== null) {
-      const topic = new URLSearchParams(path.slice(path.indexOf("?"))).get("topic") ?? "";
+      const topic = queryOf(path).get("topic") ?? "";
       this.warnings.once(
         `the topic "${topic}" has ${count} partitions, and only partition 0 is used. Pass { partition: "all" } to topic() for all of them, or the number of one.`,
         `partitions of ${topic}`,
@@ -157,6 +184,10 @@ export class Endpoint {
     if (!response.ok) throw await errorOfResponse(response);
     return response;
   }
+}
+
+function queryOf(path: string): URLSearchParams {
+  return new URLSearchParams(path.slice(path.indexOf("?")));
 }
 
 /** Validates the URL, and removes slashes at its end. */

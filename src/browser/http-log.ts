@@ -376,8 +376,10 @@ export class HttpLog {
     while (next < logEnd && left > 0) {
       const beganMs = performance.now();
       let asked = Math.min(left, logEnd - next);
+      const path = (): string => this.#streamPath(next, asked, range.topicEpoch, options);
       try {
-        for await (const record of this.#events(next, asked, range.topicEpoch, options, onId)) {
+        for await (const json of this.#endpoint.events(path(), signal, onId)) {
+          const record = recordFromJson(json, this.#partition);
           // A topic can have offsets without a record.
           if (record.offset < next || (this.#topic === "" && record.offset !== next)) {
             const message = `the server sent offset ${record.offset} instead of ${next}`;
@@ -394,10 +396,10 @@ export class HttpLog {
         if (next >= logEnd || left <= 0) return;
         throw new ProglogError("UNAVAILABLE", "the server ended the stream");
       } catch (caught) {
-        // Without this, occasional restarts over days would use up the attempts. A long-lived
-        // stream counts as progress.
-        if (follow && performance.now() - beganMs > limits.sseHeartbeatMs) retries.reset();
-        await retries.failed(this.#endpoint.errorOf(caught, signal), signal);
+        const error = this.#endpoint.errorOf(caught, signal);
+        if (follow && (await this.#endpoint.wasQuiet(path(), beganMs, error, signal)))
+          retries.reset();
+        await retries.failed(error, signal);
       }
     }
   }
@@ -479,20 +481,11 @@ export class HttpLog {
     return permissions(this.#endpoint, options);
   }
 
-  async *#events(
-    from: number,
-    recordsMax: number,
-    topicEpoch: number,
-    options: ReadOptions,
-    onId: (id: string) => boolean,
-  ): AsyncGenerator<ReadRecord, void, undefined> {
+  #streamPath(from: number, recordsMax: number, topicEpoch: number, options: ReadOptions): string {
     const limit = Number.isFinite(recordsMax) ? `&limit=${recordsMax}` : "";
     // After a deletion, another topic may have the name. Its offsets mean other records.
     const topic = `${this.#topic}${topicEpoch === 0 ? "" : `&topic_epoch=${topicEpoch}`}`;
-    const path = `/v1/records?offset=${from}&follow=true${limit}${topic}${this.#freshness(options)}`;
-    for await (const json of this.#endpoint.events(path, options.signal, onId)) {
-      yield recordFromJson(json, this.#partition);
-    }
+    return `/v1/records?offset=${from}&follow=true${limit}${topic}${this.#freshness(options)}`;
   }
 
   /** Converts a position to offsets. Calls the server only if necessary. */

@@ -181,7 +181,7 @@ export class WholeTopic {
       demands.isLinearizable === true || (!follow && this.#endpoint.hasAppendedTo(this.#name));
     for (let left = limit; left > 0; mustBeFresh = !follow) {
       const beganMs = performance.now();
-      const path =
+      const path = (): string =>
         `/v1/records?${this.#query}${epoch}&offset=${position.join(".")}&follow=${follow}&event_ids=false` +
         `${Number.isFinite(left) ? `&limit=${left}` : ""}${mustBeFresh ? "&linearizable=true" : ""}`;
       let lastId = "";
@@ -190,7 +190,7 @@ export class WholeTopic {
         return false;
       };
       try {
-        for await (const json of this.#endpoint.events(path, signal, onId)) {
+        for await (const json of this.#endpoint.events(path(), signal, onId)) {
           const record = this.#recordOf(json);
           const { partition, offset } = record;
           // Partitions that were added begin at 0.
@@ -208,9 +208,10 @@ export class WholeTopic {
         if (lastId === LAST_OF_ALL) break;
         throw new ProglogError("UNAVAILABLE", "the server ended the stream");
       } catch (caught) {
-        // As for one partition, a long-lived stream counts as progress.
-        if (follow && performance.now() - beganMs > limits.sseHeartbeatMs) retries.reset();
-        await retries.failed(this.#endpoint.errorOf(caught, signal), signal);
+        const error = this.#endpoint.errorOf(caught, signal);
+        if (follow && (await this.#endpoint.wasQuiet(path(), beganMs, error, signal)))
+          retries.reset();
+        await retries.failed(error, signal);
       }
     }
     // A linearizable read has waited for the transactions, and one from the end lacks nothing.
