@@ -36,6 +36,7 @@ const FENCE = 255;
 const EMPTIED = 254;
 const RECORDS = 0;
 const TOPIC_RECORDS = 6;
+const TRANSACTION = 9;
 /** The length of a batch whose records are removed. */
 const BATCH_HEADER = 61;
 /** In a compacted copy, the former size of a batch has this bit, and follows these bytes. */
@@ -184,6 +185,12 @@ export function withoutSize(batch: Buffer): Buffer {
   return hasErased(batch) ? batch.subarray(0, -4) : batch;
 }
 
+/** Where the batches of topics begin in the payload; its length if there are none. */
+export function topicBatchesAt({ type, payload }: Pick<FoundEntry, "type" | "payload">): number {
+  if (type === TOPIC_RECORDS) return 0;
+  return type === TRANSACTION ? payload.readUInt32LE(0) : payload.length;
+}
+
 /** What stays of an entry when its records are removed or erased. */
 function restOf({ type, payload }: Read): { readonly rest: Buffer; readonly isWhole: boolean } {
   const pieces: Buffer[] = [];
@@ -194,13 +201,14 @@ function restOf({ type, payload }: Read): { readonly rest: Buffer; readonly isWh
       ? formerSize(batch) === withoutSize(batch).length
       : batch.length > BATCH_HEADER && !hasErased(batch);
     const size = Buffer.alloc(4);
-    if (type === TOPIC_RECORDS) size.writeUInt32BE(formerSize(batch));
+    if (type !== RECORDS) size.writeUInt32BE(formerSize(batch));
     pieces.push(size, batch.subarray(0, 8), batch.subarray(12, 17));
     pieces.push(batch.subarray(23, 27), batch.subarray(43, BATCH_HEADER));
   };
+  const from = topicBatchesAt({ type, payload });
   if (type === RECORDS) take(payload);
-  else if (type !== TOPIC_RECORDS) pieces.push(payload);
-  for (let at = 0; type === TOPIC_RECORDS && at < payload.length;) {
+  else pieces.push(payload.subarray(0, from));
+  for (let at = from; at < payload.length;) {
     const end = at + 16 + payload.readUInt32LE(at + 12);
     pieces.push(payload.subarray(at, at + 12));
     take(payload.subarray(at + 16, end));

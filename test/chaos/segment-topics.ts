@@ -4,7 +4,7 @@
  */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { readBatch, recordsOf, u64, withoutSize } from "./segment-reader.ts";
+import { readBatch, recordsOf, topicBatchesAt, u64, withoutSize } from "./segment-reader.ts";
 import type { FoundEntry, FoundLog } from "./segment-reader.ts";
 
 export interface FoundPartitions {
@@ -28,7 +28,6 @@ interface Topic {
   readonly partitions: Partition[];
 }
 
-const TOPIC_RECORDS = 6;
 const TOPIC = 7;
 const REMOVAL = 8;
 const COMPACTION = 10;
@@ -87,15 +86,15 @@ function topicsBefore(dataDir: string, firstIndex: number): Map<number, Topic> {
 
 /** Applies an entry to the topics. Returns false if it does not fit them. */
 function fits(entry: FoundEntry, topics: Map<number, Topic>): boolean {
-  if (entry.type === TOPIC_RECORDS) return addBatches(entry, topics);
   if (entry.type === TOPIC) return changeTopic(entry, topics);
   if (entry.type === COMPACTION) return compact(entry, topics);
-  return entry.type !== REMOVAL || removesKnown(entry, topics);
+  return entry.type === REMOVAL ? removesKnown(entry, topics) : addBatches(entry, topics);
 }
 
 /** Returns false unless each batch continues its partition. */
-function addBatches({ payload }: FoundEntry, topics: ReadonlyMap<number, Topic>): boolean {
-  for (let at = 0; at < payload.length;) {
+function addBatches(entry: FoundEntry, topics: ReadonlyMap<number, Topic>): boolean {
+  const { payload } = entry;
+  for (let at = topicBatchesAt(entry); at < payload.length;) {
     const partition = topics.get(u64(payload, at))?.partitions[payload.readUInt32LE(at + 8)];
     const end = at + 16 + payload.readUInt32LE(at + 12);
     const batch = withoutSize(payload.subarray(at + 16, end));
