@@ -3,10 +3,28 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Proof } from "../prove/proof.ts";
 import { total } from "../prove/proof.ts";
+import type { Outcome } from "./outcome.ts";
 import { run } from "./run.ts";
+import type { RunOptions } from "./run.ts";
 
 const PARTS = 12;
 const MINUTES = 5;
+
+/** Throws, and keeps the servers' logs, unless the violations are the expected ones. */
+export async function runInFolder(
+  options: Omit<RunOptions, "folder">,
+  isExpected: (violations: Outcome["violations"]) => boolean,
+): Promise<Outcome> {
+  const folder = realpathSync(mkdtempSync(join(tmpdir(), "proglog-chaos-")));
+  const outcome = await run({ ...options, folder });
+  const { violations, command } = outcome;
+  if (!isExpected(violations)) {
+    const told = violations.map(({ rule, message }) => `${rule}: ${message}`).slice(0, 10);
+    throw new Error(`${told.join("\n") || "no violation"}\nagain: ${command}\nin ${folder}`);
+  }
+  rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
+  return outcome;
+}
 
 /** An hour of chaos in parts of five minutes, each with its own seed. */
 export function chaosProof(replicas: number): Proof {
@@ -15,15 +33,9 @@ export function chaosProof(replicas: number): Proof {
     title: `chaos on ${replicas} real servers, every kind of fault, ${PARTS} times ${MINUTES} minutes`,
     parts: PARTS,
     async run(part) {
-      const folder = realpathSync(mkdtempSync(join(tmpdir(), "proglog-chaos-")));
       const seed = 1_000 * replicas + part;
-      const outcome = await run({ seed, minutes: MINUTES, replicas, folder });
-      const { violations, command, figures } = outcome;
-      if (violations.length > 0) {
-        const told = violations.map(({ rule, message }) => `${rule}: ${message}`).slice(0, 10);
-        throw new Error(`${told.join("\n")}\nagain: ${command}\nin ${folder}`);
-      }
-      rmSync(folder, { recursive: true, force: true, maxRetries: 3 });
+      const options = { seed, minutes: MINUTES, replicas };
+      const { figures } = await runInFolder(options, (violations) => violations.length === 0);
       return { minutes: MINUTES, ...figures };
     },
     summary(parts) {

@@ -6,13 +6,12 @@ import type { History } from "./load/history.ts";
 
 /** Checks the results of a run: each partition alone, and the appends to several topics. */
 export function judgeAll(
-  { journal, all, atomic, recreated }: Histories,
+  { all, atomic, recreated }: Histories,
   drained: ReadonlyMap<History, Drained>,
 ): Violation[] {
   const named = (name: string, violations: readonly Violation[]): Violation[] =>
     violations.map(({ rule, message }) => ({ rule, message: `${name}: ${message}` }));
   return [
-    ...journal.violations,
     ...all.flatMap((history) => named(history.name, judge(history, drained.get(history)))),
     ...recreated.flatMap(({ name, violations }) => named(name, violations)),
     ...checkAtomic(atomic),

@@ -17,6 +17,8 @@ export interface Place {
   readonly dataDir: string;
   readonly clockFile: string;
   server: Program | undefined;
+  /** It has not been upgraded yet. */
+  isRelease: boolean;
   /** The fault that has reserved the server. */
   holder: string | undefined;
   /** The ways in which the process may end now without being stopped by the test. */
@@ -32,16 +34,22 @@ export interface LabOptions {
   readonly replicas: number;
   /** The command line's `main.js`, in `dist/` or in a copy with a planted bug. */
   readonly main: string;
+  /** That of the last release, with which the initial servers begin. Default: `main`. */
+  readonly releaseMain?: string | undefined;
   readonly wires?: Wires["kind"] | undefined;
-  /** The number of hosts for other programs. They follow those of the places in `wires.hosts`. */
-  readonly guests?: number;
-  /** Default: small segments, so that there are many to damage, delete and copy. */
-  readonly segmentBytes?: string;
 }
 
+/** Low, so that a few megabytes leave a server behind for seconds. */
+export const CATCH_UP_BYTES_PER_SECOND: number = 1024 * 1024;
+/** The number of hosts for other programs. They follow those of the places in `wires.hosts`. */
+const GUESTS = 3;
 /** `AAECAwQF…`: gossip outside of loopback is always encrypted. */
 const GOSSIP_KEY = Buffer.from(Array.from({ length: 32 }, (_, i) => i)).toString("base64");
-const FLAGS = ["--insecure", "--log-level", "info"] as const;
+/** Segments are small, so that there are many to damage, delete and copy. */
+const FLAGS = [
+  ...["--insecure", "--log-level", "info", "--segment-bytes", "16KiB", "--kafka-group-delay", "0"],
+  ...["--catch-up-bytes-per-second", String(CATCH_UP_BYTES_PER_SECOND)],
+];
 /** The table of keys is so small that rounds need several passes. */
 const COMPACTION = [
   "--compaction-interval",
@@ -64,16 +72,19 @@ export class Lab {
   readonly disks: Disks;
   /** Servers that ended although the test did not stop them. */
   readonly surprises: string[] = [];
-  readonly #main: string;
-  readonly #folder: string;
-  readonly #segmentBytes: string;
+  readonly main: string;
+  readonly folder: string;
+  /** The directory of the continuous archive. */
+  readonly archive: string;
+  readonly #releaseMain: string | undefined;
   #isClosing = false;
 
   private constructor(options: LabOptions, wires: Wires, disks: Disks) {
     this.replicas = options.replicas;
-    this.#main = options.main;
-    this.#folder = options.folder;
-    this.#segmentBytes = options.segmentBytes ?? "16KiB";
+    this.main = options.main;
+    this.folder = options.folder;
+    this.archive = join(options.folder, "archive");
+    this.#releaseMain = options.releaseMain;
     this.wires = wires;
     this.disks = disks;
     this.places = wires.hosts.slice(0, options.replicas + 1).map((host, at) => {
@@ -81,13 +92,14 @@ export class Lab {
       setClock(clockFile, 0);
       const dataDir = join(disks.folders[at] ?? "", "data");
       const place = { at, name: `server-${at}`, host, dataDir, clockFile };
-      return { ...place, server: undefined, holder: undefined, mayEnd: [] };
+      const isRelease = options.releaseMain !== undefined && at < options.replicas;
+      return { ...place, isRelease, server: undefined, holder: undefined, mayEnd: [] };
     });
   }
 
   static async open(options: LabOptions): Promise<Lab> {
     mkdirSync(options.folder, { recursive: true });
-    const wires = await makeWires(options.replicas + 1 + (options.guests ?? 0), options.wires);
+    const wires = await makeWires(options.replicas + 1 + GUESTS, options.wires);
     return new Lab(options, wires, new Disks(options.folder, options.replicas + 1));
   }
 
@@ -98,6 +110,10 @@ export class Lab {
 
   get addresses(): readonly string[] {
     return this.core.map(({ host }) => host.rpcAddress);
+  }
+
+  get isUpgraded(): boolean {
+    return this.places.every(({ isRelease }) => !isRelease);
   }
 
   place(at: number): Place {
@@ -127,24 +143,26 @@ export class Lab {
   }
 
   start(at: number): void {
+    // A fault of a failed run may still end.
+    if (this.#isClosing) return;
     const place = this.place(at);
     if (place.server !== undefined) throw new Error(`${place.name} runs already`);
     const { name, host, dataDir, clockFile } = place;
     const others = this.places.filter((other) => other !== place);
     const seeds = others.map(({ host }) => `${host.address}:${host.gossipPort}`);
     const flags = ["--data-dir", dataDir, "--node-name", name, ...FLAGS, ...LOG_FORMAT];
-    flags.push(...COMPACTION);
+    flags.push(...COMPACTION, "--archive", this.archive, "--kafka-port", String(host.kafkaPort));
     flags.push("--rpc-port", String(host.rpcPort), "--advertise-rpc-addr", host.rpcAddress);
     flags.push("--bind-addr", `${host.address}:${host.gossipPort}`);
     flags.push("--start-join-addrs", seeds.join(","));
     // The initial servers always start with the same flags, even without data.
     if (at < this.replicas) flags.push("--bootstrap-expect", String(this.replicas));
     const server = new Program({
-      main: this.#main,
-      args: ["agent", "--segment-bytes", this.#segmentBytes, ...flags],
+      main: (place.isRelease ? this.#releaseMain : undefined) ?? this.main,
+      args: ["agent", ...flags],
       under: host.under,
       env: clockEnvironment(clockFile),
-      logFile: join(this.#folder, `${name}.log`),
+      logFile: join(this.folder, `${name}.log`),
     });
     place.server = server;
     void server.ended.then((how) => this.#ended(place, server, how));
@@ -176,6 +194,12 @@ export class Lab {
     const isExpected = how === 0 || how === "SIGKILL" || how === "SIGTERM";
     if (!isExpected) this.#surprise(place, server, how);
     return how === 0;
+  }
+
+  /** Deletes its data. It also gets this version, because an empty server of 0.3.0 answers reads wrongly. */
+  wipe(at: number): void {
+    this.disks.wipe(at);
+    this.place(at).isRelease = false;
   }
 
   /** The replica id in its data directory; undefined if it is not written yet. */

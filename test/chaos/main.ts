@@ -4,6 +4,7 @@
  *     npm run chaos -- --minutes 5 --seed 1 --replicas 3
  *     npm run chaos -- --faults kill,pause,partition,wipe      only these kinds of faults
  *     npm run chaos -- --wires proxies                         without network namespaces
+ *     npm run chaos -- --busy                                  with the limits for waits on a busy machine
  *     npm run chaos -- --bug answer-before-commit              with a planted bug
  *     npm run chaos -- --json FILE --page FILE                 write the report, as JSON and as a web page
  *     npm run chaos -- --folder DIR                            keep the servers' files in this folder
@@ -21,6 +22,8 @@ import { drawPage } from "./page.ts";
 import { BUGS } from "./planted.ts";
 import { run } from "./run.ts";
 
+const SHOWN_PER_RULE = 5;
+
 function print(line: string): void {
   process.stdout.write(`${line}\n`);
 }
@@ -37,6 +40,7 @@ const { values } = parseArgs({
     replicas: { type: "string", default: "3" },
     faults: { type: "string" },
     wires: { type: "string" },
+    busy: { type: "boolean", default: false },
     bug: { type: "string" },
     json: { type: "string" },
     page: { type: "string" },
@@ -52,15 +56,19 @@ function numberOf(name: "minutes" | "seed" | "replicas"): number {
 }
 
 function tellOutcome(outcome: Outcome): void {
-  const { figures, faultCounts, missing, violations, command } = outcome;
+  const { figures, counts, faultCounts, missing, violations, command } = outcome;
   for (const [name, value] of Object.entries(figures)) print(`${name}: ${value}`);
+  for (const name of Object.keys(counts).toSorted()) print(`${name}: ${counts[name] ?? 0}`);
   print(
     Object.entries(faultCounts)
       .map(([kind, count]) => `${kind} ${count}`)
       .join(", "),
   );
   for (const [kind, what] of Object.entries(missing)) print(`MISSING for ${kind}: ${what}`);
-  for (const { rule, message } of violations.slice(0, 20)) print(`${rule}: ${message}`);
+  for (const rule of new Set(violations.map((each) => each.rule))) {
+    const ofRule = violations.filter((each) => each.rule === rule);
+    for (const { message } of ofRule.slice(0, SHOWN_PER_RULE)) print(`${rule}: ${message}`);
+  }
   print(`${violations.length} violations; again: ${command}`);
 }
 
@@ -89,6 +97,7 @@ async function main(): Promise<number> {
     bug,
     folder,
     wires,
+    isBusy: values.busy,
     only: faults?.split(","),
     progress: print,
     signal,

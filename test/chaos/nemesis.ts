@@ -5,8 +5,10 @@ import { diskFaults } from "./faults/disk.ts";
 import { MEMBER_FAULTS } from "./faults/members.ts";
 import { NETWORK_FAULTS } from "./faults/network.ts";
 import { PROCESS_FAULTS } from "./faults/process.ts";
+import { REPAIRS, upgradeFault } from "./faults/repairs.ts";
 import { LANES, Stage } from "./faults/stage.ts";
 import type { Fault, FaultEvent, Lane, StageDeps } from "./faults/stage.ts";
+import { waitUnless } from "./wait.ts";
 
 /** The time between two faults of a lane. */
 const GAP_MS_MIN = 300;
@@ -18,18 +20,29 @@ const GAP_MS_MAX = 3_000;
  */
 const HEALING_MS_FROM = 15_000;
 const HEALING_MS_TO = 45_000;
+/** The shares of a run for the upgrade, and for a storm between two repairs. */
+const UPGRADE_SHARE = 1 / 8;
+const STORM_SHARE = 1 / 4;
+const STORM_MS_MAX = 45_000;
+const CALM_PATIENCE_MS = 180_000;
+/** Enough for each client to begin a wait, which ends when it has recovered from the storm. */
+const RECOVERY_MS = 500;
 
 export interface NemesisOptions extends Omit<StageDeps, "random"> {
   readonly seed: number;
+  /** The planned duration of the faults. */
+  readonly runMs: number;
   /** Kinds of faults. Default: all that this machine supports. */
   readonly only?: readonly string[] | undefined;
   /** Faults besides those of the servers. */
-  readonly more?: readonly Fault[];
-  /** Each fault waits for this. */
-  readonly before?: (stage: Stage) => Promise<unknown>;
+  readonly more: readonly Fault[];
+  readonly onEvent: (event: FaultEvent) => void;
 }
 
-/** Causes faults in an order that depends on the seed, until the end of the run. */
+/**
+ * Causes faults in an order that depends on the seed, until the end of the run. _Storms_, in which the
+ * lanes overlap, alternate with _calm periods_, which have one repair and nothing else.
+ */
 export class Nemesis {
   readonly events: FaultEvent[] = [];
   /** The possible kinds of faults. Others are listed with what this machine lacks. */
@@ -37,13 +50,17 @@ export class Nemesis {
   readonly missing: Readonly<Record<string, string>>;
   readonly #options: NemesisOptions;
   readonly #atlas: Atlas;
+  #isStormOver = false;
+  #playing = 0;
 
   constructor(options: NemesisOptions) {
-    const { lab, watch, only, more = [] } = options;
+    const { lab, watch, only, more, runMs } = options;
     this.#options = options;
     this.#atlas = new Atlas(lab, watch);
-    const disk = diskFaults(this.#atlas);
-    const all = [...NETWORK_FAULTS, ...PROCESS_FAULTS, ...disk, ...MEMBER_FAULTS, ...more];
+    const all = [
+      ...[...NETWORK_FAULTS, ...PROCESS_FAULTS, ...diskFaults(this.#atlas), ...MEMBER_FAULTS],
+      ...[...REPAIRS, upgradeFault(runMs * UPGRADE_SHARE), ...more],
+    ];
     const unknown = only?.find((kind) => !all.some((fault) => fault.kind === kind));
     if (unknown !== undefined) throw new Error(`there is no fault "${unknown}"`);
     const chosen = all.filter(({ kind }) => only?.includes(kind) ?? true);
@@ -53,6 +70,20 @@ export class Nemesis {
     });
     this.missing = Object.fromEntries(lacking);
     this.possible = chosen.filter(({ kind }) => !(kind in this.missing));
+  }
+
+  /** How often each repair was made. A run needs all of them, and a finished upgrade. */
+  get needed(): Record<string, number> {
+    const repairs = this.possible
+      .filter(({ lane }) => lane === "repair")
+      .map(
+        ({ kind }) =>
+          [`repairs "${kind}"`, this.events.filter((each) => each.kind === kind).length] as const,
+      );
+    return {
+      ...Object.fromEntries(repairs),
+      "finished upgrades": Number(this.#options.lab.isUpgraded),
+    };
   }
 
   /** Resolves when the last fault has ended. */
@@ -68,13 +99,46 @@ export class Nemesis {
     while (deck.length > 0 && !this.#options.signal.aborted) {
       for (const fault of shuffled(deck, random)) {
         const stage = new Stage({ ...this.#options, random });
-        await stage.hold(GAP_MS_MIN, GAP_MS_MAX);
-        if (lane !== "disk") await this.#letHeal(stage);
-        await this.#options.before?.(stage);
-        if (stage.isOver) return;
-        await this.#play(fault, stage);
+        await (lane === "repair" ? this.#playAlone(fault, stage) : this.#playInStorm(fault, stage));
       }
     }
+  }
+
+  async #playInStorm(fault: Fault, stage: Stage): Promise<void> {
+    await stage.hold(GAP_MS_MIN, GAP_MS_MAX);
+    if (fault.lane !== "disk") await this.#letHeal(stage);
+    await stage.until(() => !this.#isStormOver, Infinity);
+    this.#playing++;
+    await this.#play(fault, stage);
+    this.#playing--;
+  }
+
+  /** Servers of the release keep readers and replacements waiting, so repairs follow the upgrade. */
+  async #playAlone(fault: Fault, stage: Stage): Promise<void> {
+    const { lab, waits, histories, runMs } = this.#options;
+    const { journal } = histories;
+    await waitUnless(Math.min(runMs * STORM_SHARE, STORM_MS_MAX), stage.signal);
+    await stage.until(() => lab.isUpgraded, Infinity);
+    this.#isStormOver = true;
+    const isHealed = await stage.until(() => this.#isHealed(), CALM_PATIENCE_MS);
+    await waitUnless(RECOVERY_MS, stage.signal);
+    const healedMs = journal.nowMs;
+    if (isHealed && (await stage.until(() => !waits.hasOpenBefore(healedMs), CALM_PATIENCE_MS))) {
+      await waits.calmly(() => this.#play(fault, stage));
+    } else if (!stage.isOver) {
+      journal.violate(
+        "L1",
+        `servers or clients have not recovered ${CALM_PATIENCE_MS} ms after a storm`,
+      );
+    }
+    this.#isStormOver = false;
+  }
+
+  #isHealed(): boolean {
+    const { lab, watch } = this.#options;
+    const isBack = (at: number): boolean =>
+      watch.status(at) !== undefined && watch.hasCaughtUp(at, 0);
+    return this.#playing === 0 && lab.core.every(({ at }) => isBack(at)) && this.#atlas.isClear();
   }
 
   async #letHeal(stage: Stage): Promise<void> {
@@ -84,6 +148,7 @@ export class Nemesis {
   }
 
   async #play({ kind, lane, run }: Fault, stage: Stage): Promise<void> {
+    if (stage.isOver) return;
     const beganMs = this.#options.histories.journal.nowMs;
     const event: FaultEvent = { kind, lane, target: "", beganMs, endedMs: undefined };
     const happened = await run(stage);
@@ -91,6 +156,7 @@ export class Nemesis {
     event.target = stage.target;
     event.endedMs = this.#options.histories.journal.nowMs;
     this.events.push(event);
+    this.#options.onEvent(event);
   }
 }
 

@@ -6,6 +6,8 @@ import type { Leadership } from "./watch.ts";
 
 export interface Figures {
   readonly stormSeconds: number;
+  /** The part of it with a repair, and no other fault. */
+  readonly repairSeconds: number;
   readonly appends: number;
   readonly acknowledged: number;
   readonly acknowledgedIdempotent: number;
@@ -58,6 +60,8 @@ export interface Outcome {
   /** Kinds of faults that this machine does not support, with what it lacks. */
   readonly missing: Readonly<Record<string, string>>;
   readonly figures: Figures;
+  /** The figures of the features, and the longest waits. */
+  readonly counts: Readonly<Record<string, number>>;
   readonly faultCounts: Readonly<Record<string, number>>;
   readonly violations: readonly Violation[];
   readonly events: readonly FaultEvent[];
@@ -92,9 +96,13 @@ export function figuresOf(histories: Histories, measured: Measured): Figures {
   const { stormSeconds, healedMs, events, leaderships } = measured;
   const { journal, all, default: main, recreated, compacted } = histories;
   const latenciesMs = journal.seconds.flatMap((second) => second.latenciesMs);
+  const repairsMs = events
+    .filter(({ lane }) => lane === "repair")
+    .map(({ beganMs, endedMs = beganMs }) => endedMs - beganMs);
   const { idempotent, plain, conditional, atomic } = journal.tally;
   return {
     stormSeconds: Math.round(stormSeconds),
+    repairSeconds: Math.round(repairsMs.reduce((sum, ms) => sum + ms, 0) / 1_000),
     appends: journal.appends,
     acknowledged: journal.acknowledged,
     acknowledgedIdempotent: idempotent,
@@ -131,7 +139,11 @@ const SECONDS_PER_RECREATION_MAX = 60;
 const SECONDS_PER_COMPACTION_MAX = 30;
 
 /** V1: a run with too few events for its length proves nothing. */
-export function checkVacuity(figures: Figures, kindsPossible: number): Violation[] {
+export function checkVacuity(
+  figures: Figures,
+  kindsPossible: number,
+  needed: Readonly<Record<string, number>> = {},
+): Violation[] {
   const violations: Violation[] = [];
   const { stormSeconds, appends, leaderChanges, faultKinds, linearizableReads } = figures;
   const need = (what: string, is: number, min: number): void => {
@@ -158,8 +170,10 @@ export function checkVacuity(figures: Figures, kindsPossible: number): Violation
   need("rounds of compaction", figures.compactions, compactions);
   const freshReads = Math.ceil(stormSeconds * FRESH_READS_PER_SECOND_MIN);
   need("linearizable reads", linearizableReads, freshReads);
-  need("changes of the leader", leaderChanges, Math.floor(stormSeconds / SECONDS_PER_LEADER_MAX));
+  const leaders = Math.floor((stormSeconds - figures.repairSeconds) / SECONDS_PER_LEADER_MAX);
+  need("changes of the leader", leaderChanges, leaders);
   const kinds = Math.min(kindsPossible, Math.floor(stormSeconds / SECONDS_PER_KIND_MAX));
   need("kinds of faults", faultKinds, kinds);
+  for (const [what, count] of Object.entries(needed)) need(what, count, 1);
   return violations;
 }

@@ -80,7 +80,7 @@ function drawKey({ leaderships }: Outcome): string {
   ].join("");
 }
 
-function drawTiles({ figures }: Outcome): string {
+function drawTiles({ figures, counts }: Outcome): string {
   const seconds = (ms: number): string => `${(ms / 1_000).toFixed(1)} s`;
   const tiles: readonly (readonly [string | number, string])[] = [
     [figures.acknowledged, "appends acknowledged"],
@@ -101,6 +101,7 @@ function drawTiles({ figures }: Outcome): string {
     [seconds(figures.healedMs), "until all servers were complete after the faults"],
     [`${figures.p50Ms} ms`, "latency p50"],
     [`${figures.p99Ms} ms`, "latency p99"],
+    ...Object.entries(counts).map(([name, count]) => [count, name] as const),
   ];
   return tiles
     .map(([value, text]) => {

@@ -15,6 +15,9 @@ const KIND_COLOURS: Readonly<Record<string, string>> = {
   network: "#c2571a",
   process: "#8a3ffc",
   disk: "#0072c3",
+  clients: "#9f1853",
+  upgrade: "#b28600",
+  repair: "#198038",
 };
 const SERVER_COLOURS = ["#198038", "#b28600", "#9f1853", "#005d5d", "#6929c4", "#1192e8"];
 

@@ -29,6 +29,35 @@ const OWN: readonly Mistake[] = [
     replace: "const side = { ...marker, state: new Uint8Array(0), salt:",
     why: "a server that installs a marker forgets the producers",
   },
+  {
+    name: "empty-server-answers",
+    file: "src/agent/cluster/readiness.ts",
+    find: "const refuses = !isMember || (this.#isBehind && !isLastResort);",
+    replace: "const refuses = isMember && this.#isBehind && !isLastResort;",
+    why: "a server without a cluster answers reads from its empty log",
+  },
+  {
+    name: "empty-server-answers-kafka",
+    file: "src/kafka/connection.ts",
+    find: "const refusal = this.#withoutCluster();",
+    replace: "const refusal = undefined;",
+    why: "a server without a cluster tells Kafka's clients that there are no topics",
+  },
+  {
+    name: "lagging-server-keeps-readers",
+    file: "src/agent/cluster/readiness.ts",
+    find: "else if (!this.#isCaughtUp) reason = CATCHING_UP;",
+    replace: "else this.#isBehind = false;",
+    why: "a server that is far behind passes health checks and answers reads",
+  },
+  {
+    name: "pause-restarts-absence",
+    file: "src/replica/consensus/absences.ts",
+    find: "this.#listenedMs += wasPaused ? this.#tickMs : gapMs;",
+    replace:
+      "this.#listenedMs += gapMs;\n    if (wasPaused) this.#countsFromMs = this.#listenedMs;",
+    why: "after each pause, the leader begins again to wait for a server that was replaced",
+  },
 ];
 
 export const BUGS: readonly Mistake[] = [...OWN, ...MISTAKES];

@@ -57,8 +57,9 @@ export class ProxiedLoopback implements Wires {
       const { port } = server.address() as AddressInfo;
       const rpcPort = await freePort();
       const gossipPort = await freePort();
+      const kafkaPort = await freePort();
       const rpcAddress = `127.0.0.1:${port}`;
-      hosts.push({ address: "127.0.0.1", under: [], rpcPort, gossipPort, rpcAddress });
+      hosts.push({ address: "127.0.0.1", under: [], rpcPort, gossipPort, kafkaPort, rpcAddress });
     }
     return new ProxiedLoopback(hosts, servers);
   }

@@ -1,34 +1,41 @@
+import { setMaxListeners } from "node:events";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { root } from "../support/root.ts";
-import { drain, heal } from "./drain.ts";
-import type { Drained } from "./drain.ts";
-import { judgeAll } from "./judge.ts";
+import { inspect } from "node:util";
+import type { Violation } from "../../sim/checkers/index.ts";
+import { seededRandom } from "../../src/base/index.ts";
+import type { Random } from "../../src/base/index.ts";
+import { MAIN } from "../system/support/agent.ts";
+import { installRelease } from "../system/upgrade/upgrade.ts";
+import { heal } from "./drain.ts";
+import type { FaultEvent } from "./faults/stage.ts";
+import type { Part, Scene } from "./features/feature.ts";
+import { FEATURES } from "./features/index.ts";
 import { Lab } from "./lab.ts";
-import { runClients } from "./load/clients.ts";
-import { checkCompacted } from "./load/compacted-clients.ts";
 import { Histories } from "./load/histories.ts";
-import type { History } from "./load/history.ts";
 import type { Journal } from "./load/journal.ts";
-import { createTopics } from "./load/operators.ts";
+import { Pace } from "./load/pace.ts";
 import { Nemesis } from "./nemesis.ts";
 import { checkVacuity, figuresOf, secondRows } from "./outcome.ts";
-import type { Outcome } from "./outcome.ts";
+import type { Figures, Outcome } from "./outcome.ts";
 import { plantedMain } from "./planted.ts";
 import { waitUnless } from "./wait.ts";
-import type { Wires } from "./wires.ts";
+import { BUSY_MACHINE, IDLE_MACHINE, TICK_MS, Waits } from "./waits.ts";
 import { Watch } from "./watch.ts";
+import type { Wires } from "./wires.ts";
 
 export interface RunOptions {
   readonly seed: number;
   readonly minutes: number;
   readonly replicas: number;
-  /** The name of a planted bug. Default: none. */
+  /** The name of a planted bug. With one, the faults end at the first violation. */
   readonly bug?: string | undefined;
   /** Kinds of faults. Default: all. */
   readonly only?: readonly string[] | undefined;
   /** Default: network namespaces if this machine supports them, otherwise proxies. */
   readonly wires?: Wires["kind"] | undefined;
+  /** Other programs use the processors, so clients may wait much longer. */
+  readonly isBusy?: boolean | undefined;
   /** An empty folder on a disk. The servers' logs stay there. */
   readonly folder: string;
   /** Cancels the run without a result. */
@@ -36,20 +43,26 @@ export interface RunOptions {
   readonly progress?: ((line: string) => void) | undefined;
 }
 
-/** The compiled servers, which start twice as fast as from the sources. */
-export const MAIN: string = join(root, "dist", "cli", "main.js");
+const LAST_RELEASE = "0.3.0";
 const FORMED_PATIENCE_MS = 120_000;
 const WRITERS_PATIENCE_MS = 90_000;
-const PROGRESS_MS = 10_000;
+/** A run on a slow machine continues until enough has happened, but not for longer than this. */
+const OVERTIME_MS_MAX = 600_000;
+const OVERTIME_LOOK_MS = 1_000;
 
 /** Runs servers under load with faults, then checks the results. */
 export async function run(options: RunOptions): Promise<Outcome> {
   const { replicas, folder, bug } = options;
   const main = bug === undefined ? MAIN : await plantedMain(bug, join(folder, "planted"));
-  const lab = await Lab.open({ folder, replicas, main, wires: options.wires });
+  const isUpgrade = options.only?.includes("upgrade") ?? true;
+  const release = isUpgrade ? installRelease(join(folder, "release"), LAST_RELEASE) : undefined;
+  const releaseMain = release?.main;
+  const lab = await Lab.open({ folder, replicas, main, releaseMain, wires: options.wires });
+  const parts: Part[] = [];
   try {
-    return await Promise.race([storm(lab, options), ended(options.signal)]);
+    return await Promise.race([storm(lab, parts, options), ended(options.signal)]);
   } finally {
+    for (const part of parts) await part.close?.();
     await lab.close();
   }
 }
@@ -61,80 +74,137 @@ function ended(signal: AbortSignal | undefined): Promise<never> {
   });
 }
 
-async function storm(lab: Lab, options: RunOptions): Promise<Outcome> {
-  const { seed, minutes } = options;
+/** Adds the parts of the features to `parts`, for the caller to close. */
+async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outcome> {
+  const { seed, minutes, only, bug, replicas } = options;
   for (const { at } of lab.core) lab.start(at);
   const histories = new Histories();
   const { journal } = histories;
   const watch = new Watch(lab, () => journal.nowMs);
-  const [over, writersOver] = [new AbortController(), new AbortController()];
-  const nemesis = new Nemesis({
-    lab,
-    watch,
-    histories,
-    seed,
-    only: options.only,
-    signal: over.signal,
-  });
-  let drained: ReadonlyMap<History, Drained> = new Map();
-  let healedMs = 0;
-  let stormSeconds = 0;
-  const begun = performance.now();
+  const waits = new Waits(journal, options.isBusy === true ? BUSY_MACHINE : IDLE_MACHINE);
+  const [faultsOver, loadOver] = [new AbortController(), new AbortController()];
+  setMaxListeners(0, faultsOver.signal, loadOver.signal);
+  const scene = sceneOf({ lab, histories, journal, waits, signal: loadOver.signal }, seed);
+  const runMs = minutes * 60_000;
+  const tell = (text: string): void =>
+    options.progress?.(`${(journal.nowMs / 1_000).toFixed(1)} s: ${text}`);
+  journal.onViolation = ({ rule, message }) => {
+    tell(`${rule}: ${message}`);
+    if (bug !== undefined) faultsOver.abort();
+  };
+  const onEvent = ({ kind, target, beganMs }: FaultEvent): void =>
+    tell(
+      `${kind} of ${target} since ${(beganMs / 1_000).toFixed(1)} s; ${journal.acknowledged} acknowledged`,
+    );
+  let nemesis: Nemesis | undefined;
+  let [healedMs, stormSeconds] = [0, 0];
+  const { leaderships } = watch;
+  const figuresNow = (): Figures =>
+    figuresOf(histories, { stormSeconds, healedMs, events: nemesis?.events ?? [], leaderships });
+  const lacks = (): Violation[] => {
+    const names = parts.flatMap(({ needs = [] }) => needs);
+    const needed = Object.fromEntries(names.map((name) => [name, journal.countOf(name)]));
+    const planned = { ...figuresNow(), stormSeconds: runMs / 1_000 };
+    return checkVacuity(planned, nemesis?.possible.length ?? 0, { ...needed, ...nemesis?.needed });
+  };
   try {
     await formed(lab, watch);
-    await createTopics(lab, histories);
-    const clients = runClients(lab, histories, seed, writersOver.signal);
-    const telling = tell(options, journal, watch, nemesis, over.signal);
-    const end = setTimeout(() => over.abort(), minutes * 60_000);
-    try {
-      const stormBegun = performance.now();
-      await Promise.race([nemesis.run(), clients]);
-      stormSeconds = (performance.now() - stormBegun) / 1_000;
-      healedMs = await heal(lab, watch, journal);
-    } finally {
-      clearTimeout(end);
-      over.abort();
-      writersOver.abort();
-    }
-    await telling;
+    for (const feature of FEATURES) parts.push(await feature(scene));
+    const more = parts.flatMap(({ faults = [] }) => faults);
+    const { signal } = faultsOver;
+    nemesis = new Nemesis({
+      lab,
+      watch,
+      waits,
+      histories,
+      seed,
+      runMs,
+      only,
+      more,
+      onEvent,
+      signal,
+    });
+    const clients = Promise.all(parts.map(async (part) => part.run?.()));
+    void keepTime(waits, watch, signal);
+    await Promise.race([warmedUp(waits, journal), clients]);
+    void untilEnough(runMs, lacks, signal).then(() => faultsOver.abort());
+    const begunMs = journal.nowMs;
+    tell("the faults begin");
+    await Promise.race([nemesis.run(), clients]);
+    stormSeconds = (journal.nowMs - begunMs) / 1_000;
+    tell("the faults are over");
+    healedMs = await heal(lab, watch, journal);
+    loadOver.abort();
     await within(WRITERS_PATIENCE_MS, clients, () =>
       journal.violate("L2", "clients still wait for answers after the end of all faults"),
     );
-    await checkCompacted(lab, histories.compacted);
-    drained = await drain(lab, histories);
+    tell("the clients have ended");
+    for (const [at, part] of parts.entries()) {
+      if (part.judge === undefined) continue;
+      await part.judge().catch((error: unknown) => fail(journal, error));
+      tell(`${FEATURES[at]?.name ?? ""} is judged`);
+    }
   } catch (error) {
-    over.abort();
-    writersOver.abort();
-    journal.violate("X0", error instanceof Error ? (error.stack ?? error.message) : String(error));
+    fail(journal, error);
   } finally {
+    faultsOver.abort();
+    loadOver.abort();
     await watch.close();
   }
   for (const what of lab.surprises) journal.violate("X1", what);
-  const { events, possible, missing } = nemesis;
-  const measured = { stormSeconds, healedMs, events, leaderships: watch.leaderships };
-  const figures = figuresOf(histories, measured);
-  const violations = [...judgeAll(histories, drained), ...checkVacuity(figures, possible.length)];
-  options.progress?.(`${Math.round((performance.now() - begun) / 1_000)} s in all`);
-  const { bug, replicas } = options;
+  journal.count("seconds with a healthy majority", Math.round(waits.healthyMs / 1_000));
+  const { events = [], missing = {} } = nemesis ?? {};
+  const { counts, violations } = journal;
   return {
-    seed,
-    minutes,
-    replicas,
-    bug,
-    missing,
-    figures,
-    violations,
-    events,
+    ...{ seed, minutes, replicas, bug, missing, counts, events, leaderships },
+    figures: figuresNow(),
+    violations: violations.length > 0 ? violations : lacks(),
     command: commandOf(options),
     wires: lab.wires.kind,
     faultCounts: countsOf(events.map(({ kind }) => kind)),
-    leaderships: watch.leaderships,
     seconds: secondRows(journal),
   };
 }
 
+async function untilEnough(
+  runMs: number,
+  lacks: () => readonly Violation[],
+  signal: AbortSignal,
+): Promise<void> {
+  await waitUnless(runMs, signal);
+  const endMs = performance.now() + OVERTIME_MS_MAX;
+  while (!signal.aborted && performance.now() < endMs && lacks().length > 0) {
+    await waitUnless(OVERTIME_LOOK_MS, signal);
+  }
+}
+
+function sceneOf(shared: Omit<Scene, "random" | "rest" | "load">, seed: number): Scene {
+  let count = 0;
+  const random = (): Random => seededRandom(seed * 1_000 + count++);
+  const client = shared.lab.client.bind(shared.lab);
+  const pace = new Pace();
+  void pace.regulate(shared.signal);
+  const load: Scene["load"] = (history, signal = shared.signal) => {
+    const own = random();
+    return { history, signal, client, random: own, rest: (ms) => pace.rest(own, ms, signal) };
+  };
+  return { ...shared, random, load, rest: load(undefined).rest };
+}
+
+function fail(journal: Journal, error: unknown): void {
+  journal.violate("X0", inspect(error));
+}
+
+async function keepTime(waits: Waits, watch: Watch, signal: AbortSignal): Promise<void> {
+  while (!signal.aborted) {
+    const beganMs = performance.now();
+    await waitUnless(TICK_MS, signal);
+    waits.tick(performance.now() - beganMs, watch.isHealthy);
+  }
+}
+
 /** Resolves when all servers are voters and there is a leader. */
-export async function formed(lab: Lab, watch: Watch): Promise<void> {
+async function formed(lab: Lab, watch: Watch): Promise<void> {
   const late = AbortSignal.timeout(FORMED_PATIENCE_MS);
   while (!lab.core.every(({ at }) => watch.hasCaughtUp(at, 0))) {
     if (late.aborted) throw new Error(`no cluster after ${FORMED_PATIENCE_MS / 1_000} s`);
@@ -142,20 +212,12 @@ export async function formed(lab: Lab, watch: Watch): Promise<void> {
   }
 }
 
-async function tell(
-  { progress }: RunOptions,
-  journal: Journal,
-  watch: Watch,
-  nemesis: Nemesis,
-  signal: AbortSignal,
-): Promise<void> {
-  while (!signal.aborted) {
-    await waitUnless(PROGRESS_MS, signal);
-    const seconds = Math.round(journal.nowMs / 1_000);
-    const changes = Math.max(0, watch.leaderships.length - 1);
-    progress?.(
-      `${seconds} s: ${journal.acknowledged} acknowledged, ${changes} changes of the leader, ${nemesis.events.length} faults`,
-    );
+/** Resolves when readers and writers have got their first answers. */
+async function warmedUp(waits: Waits, journal: Journal): Promise<void> {
+  const beganMs = journal.nowMs + 1;
+  while (waits.hasOpenBefore(beganMs)) {
+    if (journal.nowMs > beganMs + FORMED_PATIENCE_MS) throw new Error("clients get no answers");
+    await sleep(100);
   }
 }
 
@@ -171,14 +233,14 @@ async function within(ms: number, work: Promise<unknown>, late: () => void): Pro
   }
 }
 
-function commandOf({ minutes, seed, replicas, bug, only, wires }: RunOptions): string {
+function commandOf({ minutes, seed, replicas, bug, only, wires, isBusy }: RunOptions): string {
   const network = wires === undefined ? "" : ` --wires ${wires}`;
   const planted = bug === undefined ? "" : ` --bug ${bug}`;
   const faults = only === undefined ? "" : ` --faults ${only.join(",")}`;
-  return `npm run chaos -- --minutes ${minutes} --seed ${seed} --replicas ${replicas}${faults}${network}${planted}`;
+  return `npm run chaos -- --minutes ${minutes} --seed ${seed} --replicas ${replicas}${faults}${network}${planted}${isBusy === true ? " --busy" : ""}`;
 }
 
-export function countsOf(kinds: readonly string[]): Record<string, number> {
+function countsOf(kinds: readonly string[]): Record<string, number> {
   const counts: Record<string, number> = {};
   for (const kind of kinds.toSorted()) counts[kind] = (counts[kind] ?? 0) + 1;
   return counts;

@@ -14,6 +14,10 @@ const LOOK_MS = 200;
 const ASK_TIMEOUT_MS = 1_500;
 /** A server without a response for longer than this does not count as reachable. */
 const SILENT_MS_MAX = 2_000;
+/** A server that needs longer for its status is stalled, or its leader is. */
+const PROMPT_MS_MAX = 150;
+/** The leader of a healthy majority has heard from it within an election timeout. */
+const HEARD_MS_MAX = 250;
 
 /**
  * Repeatedly requests the status of the cluster from each server, and keeps the last answers.
@@ -25,6 +29,8 @@ export class Watch {
   readonly #lab: Lab;
   readonly #nowMs: () => number;
   readonly #last = new Map<number, ClusterStatus>();
+  /** When the running request to each server began. */
+  readonly #askedMs = new Map<number, number>();
   readonly #over = new AbortController();
   readonly #running: Promise<void>[];
 
@@ -76,6 +82,18 @@ export class Watch {
     );
   }
 
+  /** Whether the leader hears a majority, and no server that answered last time is slow now. */
+  get isHealthy(): boolean {
+    const voters = this.members().filter(({ role }) => role === "voter");
+    const heard = voters.filter(({ name, isLeader, silentMs = Infinity }) => {
+      const isAnswering = this.#last.has(this.#lab.named(name)?.at ?? -1);
+      return isAnswering && (isLeader || silentMs < HEARD_MS_MAX);
+    });
+    const isSlow = ([at, askedMs]: [number, number]): boolean =>
+      this.#last.has(at) && this.#nowMs() - askedMs > PROMPT_MS_MAX;
+    return heard.length > voters.length / 2 && ![...this.#askedMs].some(isSlow);
+  }
+
   async close(): Promise<void> {
     this.#over.abort();
     await Promise.all(this.#running);
@@ -98,12 +116,14 @@ export class Watch {
     });
     while (!signal.aborted) {
       const isRunning = this.#lab.place(at).server !== undefined;
+      this.#askedMs.set(at, this.#nowMs());
       try {
         if (isRunning) this.#note(at, await client.ask("GetStatus", {}, { signal }));
         else this.#last.delete(at);
       } catch {
         this.#last.delete(at);
       }
+      this.#askedMs.delete(at);
       await sleep(LOOK_MS);
     }
   }

@@ -6,6 +6,7 @@ import { ProxiedLoopback } from "./proxied-loopback.ts";
 export interface Host extends NetworkHost {
   readonly rpcPort: number;
   readonly gossipPort: number;
+  readonly kafkaPort: number;
   /** The address of its RPC port for clients and other servers. */
   readonly rpcAddress: string;
 }
@@ -23,6 +24,7 @@ export interface Wires {
 
 const RPC_PORT = 8400;
 const GOSSIP_PORT = 8401;
+const KAFKA_PORT = 9092;
 
 /** Uses network namespaces if this process may create them; otherwise, or on request, proxies. */
 export async function makeWires(count: number, kind?: Wires["kind"]): Promise<Wires> {
@@ -33,6 +35,7 @@ export async function makeWires(count: number, kind?: Wires["kind"]): Promise<Wi
     under,
     rpcPort: RPC_PORT,
     gossipPort: GOSSIP_PORT,
+    kafkaPort: KAFKA_PORT,
     rpcAddress: `${address}:${RPC_PORT}`,
   }));
   return {

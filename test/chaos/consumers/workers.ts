@@ -30,15 +30,14 @@ export class Workers implements AsyncDisposable {
   /** Workers that ended although the test did not stop them, or that did not stop. */
   readonly surprises: string[] = [];
   readonly #lab: Lab;
-  readonly #folder: string;
   readonly #settings: WorkerSettings;
   /** By the number of the host. */
   readonly #running = new Map<number, Running>();
   #starts = 0;
+  #isClosed = false;
 
-  constructor(lab: Lab, folder: string, settings: WorkerSettings) {
+  constructor(lab: Lab, settings: WorkerSettings) {
     this.#lab = lab;
-    this.#folder = folder;
     this.#settings = settings;
     for (let at = lab.places.length; at < lab.wires.hosts.length; at++) this.#start(at);
   }
@@ -48,19 +47,19 @@ export class Workers implements AsyncDisposable {
     return [
       {
         kind: "worker-kill",
-        lane: "process",
+        lane: "clients",
         title: "kill -9 of a worker, and restart",
         run: (stage) => this.#kill(stage),
       },
       {
         kind: "worker-pause",
-        lane: "process",
+        lane: "clients",
         title: "SIGSTOP of a worker for less than a lease",
         run: (stage) => this.#pause(stage, leaseMs / 10, leaseMs / 2),
       },
       {
         kind: "worker-long-pause",
-        lane: "process",
+        lane: "clients",
         title: "SIGSTOP of a worker for more than a lease",
         run: (stage) => this.#pause(stage, 1.5 * leaseMs, 3 * leaseMs),
       },
@@ -68,7 +67,7 @@ export class Workers implements AsyncDisposable {
         kind: "worker-partition",
         // Healing ends all cuts, so it takes turns with the partitions of the servers.
         lane: "network",
-        title: "up to three workers cannot reach the servers, or get no answers",
+        title: "one or two workers cannot reach the servers, or get no answers",
         missing: ({ wires }) => (wires.kind === "namespaces" ? undefined : "network namespaces"),
         run: (stage) => this.#partition(stage),
       },
@@ -91,10 +90,12 @@ export class Workers implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
+    this.#isClosed = true;
     await Promise.all([...this.#running.keys()].map((at) => this.#end(at)));
   }
 
   #start(at: number): void {
+    if (this.#isClosed) return;
     const name = `worker-${this.#starts++}`;
     const address = this.#lab.addresses.join(",");
     const program = new Program({
@@ -102,7 +103,7 @@ export class Workers implements AsyncDisposable {
       args: [JSON.stringify({ worker: name, address, ...this.#settings })],
       under: this.#lab.wires.hosts[at]?.under ?? [],
       env: {},
-      logFile: join(this.#folder, `${name}.log`),
+      logFile: join(this.#lab.folder, `${name}.log`),
     });
     this.#running.set(at, { name, program });
     void program.ended.then((how) => {
@@ -146,7 +147,7 @@ export class Workers implements AsyncDisposable {
 
   async #partition(stage: Stage): Promise<boolean> {
     const { wires, core } = this.#lab;
-    for (let left = 1 + below(stage.random, 3); left > 0; left--) {
+    for (let left = 1 + below(stage.random, 2); left > 0; left--) {
       const [worker] = this.#pick(stage);
       const ways = ["both", "requests", "answers"][below(stage.random, 3)];
       for (const { at } of core) {

@@ -63,7 +63,7 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
         const happened = await touching(stage, "wipe", async (place) => {
           ({ name } = place);
           await stage.lab.end(place.at, "SIGKILL");
-          stage.lab.disks.wipe(place.at);
+          stage.lab.wipe(place.at);
           await stage.hold(0, 2_000);
           stage.lab.start(place.at);
         });

@@ -53,7 +53,7 @@ export async function retire(lab: Lab, watch: Watch, signal: AbortSignal): Promi
   await lab.end(spare.at, "SIGKILL");
   // It may have been added while it was being removed. As a member, it must keep its data.
   if (!(await remove(lab, watch, spare.name, signal))) return;
-  lab.disks.wipe(spare.at);
+  lab.wipe(spare.at);
   spare.mayEnd = [];
 }
 

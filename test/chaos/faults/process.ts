@@ -1,5 +1,6 @@
 import { below, chance } from "../../../src/base/index.ts";
 import { setClock } from "../clocks.ts";
+import { pauseRepeatedly } from "./repairs.ts";
 import type { Fault } from "./stage.ts";
 
 const HOUR_MS = 3_600_000;
@@ -47,6 +48,19 @@ export const PROCESS_FAULTS: readonly Fault[] = [
         server?.signal("SIGSTOP");
         await stage.hold(200, 6_000);
         server?.signal("SIGCONT");
+      }),
+  },
+  {
+    kind: "short-pauses",
+    lane: "process",
+    title: "SIGSTOP for a moment, every few seconds",
+    run: (stage) =>
+      stage.holding("short-pauses", async (place) => {
+        const over = new AbortController();
+        const pausing = pauseRepeatedly([place], over.signal);
+        await stage.hold(3_500, 8_000);
+        over.abort();
+        await pausing;
       }),
   },
   {

@@ -2,14 +2,15 @@ import { below, chance } from "../../../src/base/index.ts";
 import type { Random } from "../../../src/base/index.ts";
 import type { Histories } from "../load/histories.ts";
 import type { Lab, Place } from "../lab.ts";
+import type { Waits } from "../waits.ts";
 import type { Watch } from "../watch.ts";
 import { waitUnless } from "../wait.ts";
 
 /**
  * Faults of one lane are sequential; those of different lanes overlap. For example, a leader is
- * killed during a partition, while the disk of another server is restored.
+ * killed during a partition, while the disk of another server is restored. Only a `repair` is alone.
  */
-export const LANES = ["network", "process", "disk"] as const;
+export const LANES = ["network", "process", "disk", "clients", "upgrade", "repair"] as const;
 export type Lane = (typeof LANES)[number];
 
 /** A fault, from its beginning to its end. */
@@ -37,6 +38,7 @@ export interface FaultEvent {
 export interface StageDeps {
   readonly lab: Lab;
   readonly watch: Watch;
+  readonly waits: Waits;
   readonly histories: Histories;
   readonly random: Random;
   /** Aborted at the end of the faults, which ends all waiting. */
@@ -47,15 +49,17 @@ export interface StageDeps {
 export class Stage {
   readonly lab: Lab;
   readonly watch: Watch;
+  readonly waits: Waits;
   readonly histories: Histories;
   readonly random: Random;
   readonly signal: AbortSignal;
   /** The affected servers, for the report. */
   target = "";
 
-  constructor({ lab, watch, histories, random, signal }: StageDeps) {
+  constructor({ lab, watch, waits, histories, random, signal }: StageDeps) {
     this.lab = lab;
     this.watch = watch;
+    this.waits = waits;
     this.histories = histories;
     this.random = random;
     this.signal = signal;

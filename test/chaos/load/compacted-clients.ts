@@ -1,9 +1,8 @@
 /** The clients of the compacted topic. `compacted-partition.ts` checks what they get. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, ProglogError } from "../../../src/base/index.ts";
-import type { Client, LogRecord, RecordsOptions, Topic } from "../../../src/client/index.ts";
+import type { Client, LogRecord, RecordsOptions, Table, Topic } from "../../../src/client/index.ts";
 import type { Lab } from "../lab.ts";
-import { waitUnless } from "../wait.ts";
 import { COMPACTED_TOPIC } from "./compacted-partition.ts";
 import type { CompactedPartition } from "./compacted-partition.ts";
 import type { Load } from "./writers.ts";
@@ -48,7 +47,7 @@ export async function keyWriter(load: Compacted): Promise<void> {
         }
         await producer.flush();
         model.acknowledgedEnd = next;
-        await waitUnless(below(random, WRITE_PAUSE_MS_MAX), signal);
+        await load.rest(WRITE_PAUSE_MS_MAX);
       } while (!isOver());
     } catch {
       await sleep(AFTER_FAILURE_MS);
@@ -67,7 +66,7 @@ export async function keyReader(load: Compacted, follows: boolean): Promise<void
     await read(client, model, name, { from, follow: follows, consistency, signal }).catch(
       (caught: unknown) => checkError(model, name, caught),
     );
-    await waitUnless(below(random, LAP_PAUSE_MS_MAX), signal);
+    await load.rest(LAP_PAUSE_MS_MAX);
   }
 }
 
@@ -93,15 +92,12 @@ function checkError(model: CompactedPartition, name: string, caught: unknown): v
   }
 }
 
-/** Keeps a `table()` open through all faults. When the signal is aborted, it must have the last values. */
-export async function tableReader(
-  load: Load<readonly CompactedPartition[]>,
-  writers: Promise<unknown>,
+/** `table` has been open through all faults. When the writers have ended, it must have the last values. */
+export async function checkOpenTable(
+  client: Client,
+  table: Table,
+  models: readonly CompactedPartition[],
 ): Promise<void> {
-  const { history: models } = load;
-  await using client = load.client();
-  await using table = await client.topic(COMPACTED_TOPIC).table();
-  await writers;
   const ends = await Promise.all(models.map((model) => endOf(client, model)));
   await table.sync();
   for (const [at, model] of models.entries()) {

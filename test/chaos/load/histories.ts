@@ -1,6 +1,7 @@
 import { CompactedPartition } from "./compacted-partition.ts";
 import { History } from "./history.ts";
 import { Journal } from "./journal.ts";
+import { Ledger } from "./ledger.ts";
 import type { RecreatedTopic } from "./recreated-topic.ts";
 
 /** The topics besides `default` that exist for the whole run, and the numbers of their partitions. */
@@ -23,6 +24,7 @@ export class Histories {
   readonly compacted: readonly CompactedPartition[] = [0, 1].map(
     (partition) => new CompactedPartition(this.journal, partition),
   );
+  readonly ledger: Ledger = new Ledger(this.journal);
 
   get all(): readonly History[] {
     const recreated = this.recreated.flatMap(({ histories }) => histories);

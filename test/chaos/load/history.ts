@@ -190,7 +190,7 @@ export class History implements Target {
   }
 
   violate(rule: string, message: string): void {
-    if (this.violations.length < 100) this.violations.push({ rule, message });
+    this.journal.violate(rule, message, this.violations);
   }
 
   operations(): Operation[] {

@@ -23,7 +23,8 @@ export interface Begun {
   readonly invokedMs: number;
 }
 
-const VIOLATIONS_MAX = 100;
+/** For each rule, so that a frequent violation does not hide another one. */
+const VIOLATIONS_MAX = 20;
 
 /**
  * What the histories of all partitions share: the order of events, the counts for the report, and
@@ -32,6 +33,8 @@ const VIOLATIONS_MAX = 100;
 export class Journal {
   readonly violations: Violation[] = [];
   readonly seconds: Second[] = [];
+  /** The figures of the features, by their name in the report. */
+  readonly counts: Record<string, number> = {};
   readonly tally: Record<WriterKind, number> = {
     idempotent: 0,
     plain: 0,
@@ -48,6 +51,8 @@ export class Journal {
   /** The time of the last acknowledgement, and the longest time between two. */
   lastAckMs: number;
   longestGapMs = 0;
+  /** Called at once for each violation, also for those of other lists. */
+  onViolation: (violation: Violation) => void = () => undefined;
   readonly #beganMs = performance.now();
   #moment = 0;
 
@@ -101,8 +106,24 @@ export class Journal {
     this.#second().reads++;
   }
 
-  violate(rule: string, message: string): void {
-    if (this.violations.length < VIOLATIONS_MAX) this.violations.push({ rule, message });
+  count(name: string, more = 1): void {
+    this.counts[name] = (this.counts[name] ?? 0) + more;
+  }
+
+  countOf(name: string): number {
+    return this.counts[name] ?? 0;
+  }
+
+  highest(name: string, value: number): void {
+    this.counts[name] = Math.max(this.counts[name] ?? 0, value);
+  }
+
+  /** Adds a violation with its time to a list, by default to that of the journal. */
+  violate(rule: string, message: string, list: Violation[] = this.violations): void {
+    if (list.filter((each) => each.rule === rule).length >= VIOLATIONS_MAX) return;
+    const violation = { rule, message: `${message} (at ${(this.nowMs / 1_000).toFixed(1)} s)` };
+    list.push(violation);
+    this.onViolation(violation);
   }
 
   #second(): Second {

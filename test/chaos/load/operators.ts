@@ -5,10 +5,7 @@ import type { Random } from "../../../src/base/index.ts";
 import type { ClusterClient } from "../../../src/client/index.ts";
 import type { Lab } from "../lab.ts";
 import { waitUnless } from "../wait.ts";
-import { COMPACTED_SETTINGS } from "./compacted-clients.ts";
-import { COMPACTED_TOPIC } from "./compacted-partition.ts";
 import type { Histories } from "./histories.ts";
-import { TOPICS } from "./histories.ts";
 import type { History } from "./history.ts";
 import { RecreatedTopic } from "./recreated-topic.ts";
 
@@ -21,32 +18,31 @@ export interface Operator {
 
 /** Records that are kept when older ones are deleted. */
 const KEPT_RECORDS = 50;
-const DELETION_PAUSE_MS_MAX = 4_000;
+const DELETION_PAUSE_MS_MAX = 3_000;
 const ERASURE_PAUSE_MS_MAX = 1_000;
 const GENERATION_MS_MAX = 6_000;
 const ABSENCE_MS_MAX = 500;
 const AFTER_FAILURE_MS = 100;
 const CREATE_ATTEMPTS_MAX = 100;
 
-/** Creates the topics that exist for the whole run. Call this before there are faults. */
-export async function createTopics(lab: Lab, { compacted }: Histories): Promise<void> {
+/** Call this while there are no faults. */
+export async function createTopic(
+  lab: Lab,
+  name: string,
+  partitions: number,
+  settings: Readonly<Record<string, string>> = {},
+): Promise<void> {
   await using operator = lab.operator();
-  const topics = [
-    ...Object.entries(TOPICS).map(([name, partitions]) => ({ name, partitions, settings: {} })),
-    { name: COMPACTED_TOPIC, partitions: compacted.length, settings: COMPACTED_SETTINGS },
-  ];
-  for (const topic of topics) {
-    // Topics are rejected until the leader knows the versions of all servers.
-    for (let attempt = 1; ; attempt++) {
-      try {
-        await operator.ask("CreateTopic", topic);
-        break;
-      } catch (caught) {
-        if (ProglogError.from(caught).code === "TOPIC_EXISTS") break;
-        if (attempt === CREATE_ATTEMPTS_MAX) throw caught;
-      }
-      await sleep(AFTER_FAILURE_MS);
+  // Topics are rejected until the leader knows the versions of all servers.
+  for (let attempt = 1; ; attempt++) {
+    try {
+      await operator.ask("CreateTopic", { name, partitions, settings });
+      return;
+    } catch (caught) {
+      if (ProglogError.from(caught).code === "TOPIC_EXISTS") return;
+      if (attempt === CREATE_ATTEMPTS_MAX) throw caught;
     }
+    await sleep(AFTER_FAILURE_MS);
   }
 }
 
@@ -61,14 +57,14 @@ export async function deleteOldRecords(lab: Lab, history: History, random: Rando
 }
 
 /**
- * Deletes old records of topics. Segments with records of topics are kept, so without this no
+ * Deletes old records. Segments with records of topics are kept, so without this no
  * server would ever get a marker instead of the start of the log.
  */
 export async function recordDeleter({ lab, histories, random, signal }: Operator): Promise<void> {
-  const { topics } = histories;
+  const partitions = [histories.default, ...histories.topics];
   while (!signal.aborted) {
     await waitUnless(below(random, DELETION_PAUSE_MS_MAX), signal);
-    await deleteOldRecords(lab, topics[below(random, topics.length)] as History, random);
+    await deleteOldRecords(lab, partitions[below(random, partitions.length)] as History, random);
   }
 }
 

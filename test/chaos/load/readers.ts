@@ -5,7 +5,7 @@ import type { History } from "./history.ts";
 import type { RecreatedTopic } from "./recreated-topic.ts";
 import type { Load } from "./writers.ts";
 
-const FRESH_PAUSE_MS = 100;
+const FRESH_PAUSE_MS = 150;
 const AFTER_FAILURE_MS = 100;
 /** The pause of a slow reader that has reached the end. */
 const LAP_PAUSE_MS = 1_000;
@@ -18,7 +18,7 @@ export function textIn({ value }: Pick<LogRecord, "value">): string {
 
 /** Repeatedly reads at the end of the partitions and beyond it, to detect outdated answers. */
 export async function freshReader(
-  { history, random, signal }: Load,
+  { history, random, signal, rest }: Load,
   client: Client,
   partitions: readonly History[] = [history],
 ): Promise<void> {
@@ -27,7 +27,7 @@ export async function freshReader(
     const read = partitions[below(random, partitions.length)] as History;
     const offset = Math.max(0, read.next - 2 + below(random, 4));
     await readFresh(read, read.on(asked), offset, signal);
-    await sleep(below(random, FRESH_PAUSE_MS));
+    await rest(FRESH_PAUSE_MS);
   }
 }
 
@@ -74,7 +74,7 @@ export async function consumer(load: Load, name: string, lags: boolean): Promise
       }
       if (lags) {
         from = (await log.offsets({ signal })).lowest;
-        await sleep(below(random, LAP_PAUSE_MS));
+        await load.rest(LAP_PAUSE_MS);
       }
     } catch (caught) {
       history.checkError(caught);

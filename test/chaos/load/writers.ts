@@ -12,6 +12,8 @@ export interface Load<To = History> {
   /** Opens a client of the cluster. The caller closes it. */
   readonly client: (timeoutMs?: number) => Client;
   readonly signal: AbortSignal;
+  /** The pause between two calls: see `Pace`. */
+  readonly rest: (msMax: number) => Promise<void>;
 }
 
 /** Errors that a correct producer must never get. */
@@ -22,7 +24,7 @@ const NEVER: ReadonlySet<string> = new Set([
   "PRODUCER_FENCED",
 ]);
 const IN_FLIGHT_MAX = 16;
-const PAUSE_MS_MAX = 40;
+const PAUSE_MS_MAX = 80;
 const MISMATCHES_MAX = 8;
 const PLAIN_TIMEOUT_MS = 8_000;
 const AFTER_FAILURE_MS = 50;
@@ -46,7 +48,7 @@ export async function idempotentWriter(
 
 /** Sends records until the producer fails or the run ends. */
 async function produce(
-  { random, signal }: Load,
+  { random, signal, rest }: Load,
   client: Client,
   name: string,
   partitions: readonly History[],
@@ -81,7 +83,7 @@ async function produce(
       .finally(() => waiting.delete(done));
     waiting.add(done);
     if (waiting.size >= IN_FLIGHT_MAX) await Promise.race(waiting);
-    await sleep(below(random, PAUSE_MS_MAX));
+    await rest(PAUSE_MS_MAX);
   }
   await Promise.all(waiting);
   await producer.close().catch(() => undefined);
@@ -89,7 +91,7 @@ async function produce(
 
 /** Appends each value once, and sometimes aborts early. */
 export async function plainWriter(load: Load<Target>, name: string): Promise<void> {
-  const { history, random, signal } = load;
+  const { history, random, signal, rest } = load;
   await using client = load.client(PLAIN_TIMEOUT_MS);
   const log = history.on(client);
   for (let n = 0; !signal.aborted; n++) {
@@ -103,7 +105,7 @@ export async function plainWriter(load: Load<Target>, name: string): Promise<voi
       history.failed(begun, error);
       await sleep(AFTER_FAILURE_MS);
     }
-    await sleep(below(random, PAUSE_MS_MAX));
+    await rest(PAUSE_MS_MAX);
   }
 }
 
@@ -112,7 +114,7 @@ export async function plainWriter(load: Load<Target>, name: string): Promise<voi
  * at each offset.
  */
 export async function conditionalWriter(load: Load, name: string): Promise<void> {
-  const { history, random, signal } = load;
+  const { history, signal, rest } = load;
   await using client = load.client(PLAIN_TIMEOUT_MS);
   const log = history.on(client);
   let next = 0;
@@ -134,7 +136,7 @@ export async function conditionalWriter(load: Load, name: string): Promise<void>
       // Retries at once, because another writer would win otherwise.
       if (Number.isSafeInteger(told) && n % MISMATCHES_MAX > 0) continue;
     }
-    await sleep(below(random, PAUSE_MS_MAX));
+    await rest(PAUSE_MS_MAX);
   }
 }
 
@@ -144,7 +146,7 @@ export async function atomicWriter(
   name: string,
   partitions: readonly History[],
 ): Promise<void> {
-  const { history, random, signal } = load;
+  const { history, signal, rest } = load;
   await using client = load.client(PLAIN_TIMEOUT_MS);
   for (let n = 0; !signal.aborted; n++) {
     const text = textOf(name, n);
@@ -159,6 +161,6 @@ export async function atomicWriter(
       for (const each of partitions) each.failed(begun, error);
       await sleep(AFTER_FAILURE_MS);
     }
-    await sleep(below(random, PAUSE_MS_MAX));
+    await rest(PAUSE_MS_MAX);
   }
 }

@@ -23,6 +23,7 @@ export class Clients {
       signal: this.#over.signal,
       random: seededRandom(seed),
       client: () => connect(addresses, options),
+      rest: (msMax) => pause(msMax / 2),
     });
     this.#running = Promise.all([
       ...[1, 2, 3].map((seed) => callingWriter(load(seed), `calls-${seed}`)),

@@ -26,8 +26,17 @@ export function digestOf(value: Uint8Array | string | null): string {
   return value === null ? "erased" : createHash("sha256").update(value).digest("base64");
 }
 
-/** Reads the records from this server, not from others of its cluster. */
+/** Reads the records from this server, not from others of its cluster. Each offset must have a record. */
 export async function contentsOf(address: string): Promise<Contents> {
+  const contents = await contentsWithGapsOf(address);
+  for (const [name, { lowest, next, records }] of Object.entries(contents.partitions)) {
+    assert.equal(records.length, next - lowest, `the records of ${name}`);
+  }
+  return contents;
+}
+
+/** The same for a log with transactions or compaction. */
+export async function contentsWithGapsOf(address: string): Promise<Contents> {
   await using client = connect(`ipv4:${address}`, { retry: PATIENT });
   const partitions = { "default/0": await partitionOf(client, "default", 0) };
   const settings: Record<string, unknown> = {};
@@ -56,7 +65,6 @@ async function partitionOf(
       `${offset} ${timestampMs} ${Buffer.from(key ?? []).toString()} ${digestOf(value)}`,
     );
   }
-  assert.equal(records.length, next - lowest, `the records of ${name}/${partition}`);
   return { lowest, next, records };
 }
 
@@ -82,6 +90,7 @@ export function assertSame(found: Contents, wanted: Contents): number {
     const other = found.partitions[name] ?? assert.fail();
     assert.deepEqual([name, other.lowest, other.next], [name, lowest, next]);
     for (const [at, record] of records.entries()) assert.equal(other.records[at], record, name);
+    assert.equal(other.records.length, records.length, `the records of ${name}`);
     count += records.length;
   }
   return count;

@@ -1,0 +1,26 @@
+import assert from "node:assert/strict";
+import type { Proof } from "../prove/proof.ts";
+import { runInFolder } from "./chaos-proof.ts";
+
+/** A planted bug, the faults that reveal it, and the violation that shows it. */
+const SEARCHES = [
+  { bug: "empty-server-answers", only: ["replace"], found: /^A[1-3]:/ },
+  { bug: "empty-server-answers-kafka", only: ["replace"], found: /^A4:.*Kafka/ },
+  { bug: "lagging-server-keeps-readers", only: ["far-behind"], found: /^W1:.*reader/ },
+  { bug: "pause-restarts-absence", only: ["replace"], found: /^W1:.*to be added/ },
+] as const;
+
+export const proof: Proof = {
+  name: "chaos-bugs",
+  title: "the chaos run finds planted bugs that give wrong answers or long waits during repairs",
+  parts: SEARCHES.length,
+  async run(part) {
+    const { bug, only, found } = SEARCHES[part] ?? assert.fail();
+    const { figures } = await runInFolder({ seed: 1, minutes: 1, replicas: 3, bug, only }, (all) =>
+      all.some(({ rule, message }) => found.test(`${rule}: ${message}`)),
+    );
+    return { seconds: figures.stormSeconds };
+  },
+  summary: (parts) =>
+    `${parts.length} bugs found, after ${parts.map(({ seconds }) => seconds).join(", ")} s of faults`,
+};

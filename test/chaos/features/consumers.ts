@@ -1,0 +1,96 @@
+/** Workers in processes of their own handle `payments`, with outputs and dead letters. `consumers/judge.ts` has the rules. */
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { ClusterClient } from "../../../src/client/index.ts";
+import { until } from "../../system/kafka/tools/until.ts";
+import { judge } from "../consumers/judge.ts";
+import type { Output } from "../consumers/judge.ts";
+import { readNotes } from "../consumers/notes.ts";
+import type { Numbered } from "../consumers/notes.ts";
+import { Workers } from "../consumers/workers.ts";
+import { PAYMENTS, TRANSACTION_TIMEOUT_MS } from "../load/ledger.ts";
+import { createTopic } from "../load/operators.ts";
+import { Tail } from "../load/tail.ts";
+import { waitUnless } from "../wait.ts";
+import type { Part, Scene } from "./feature.ts";
+
+const [GROUP, OUTPUTS] = ["billing", "invoices"];
+const DEAD_LETTERS = `${PAYMENTS}.${GROUP}.dead`;
+const OUTPUT_PARTITIONS = 2;
+const OPTIONS = { leaseMs: 2_000, attempts: 3, backoff: { delayMsMin: 50, delayMsMax: 500 } };
+const LOOK_MS = 1_000;
+/** An open transaction holds the workers up. */
+const OUTPUT = {
+  name: "an output of a consumer",
+  timeoutsMs: OPTIONS.leaseMs + TRANSACTION_TIMEOUT_MS,
+};
+
+export async function consumers(scene: Scene): Promise<Part> {
+  const { lab, journal, waits, signal } = scene;
+  const { ledger } = scene.histories;
+  await createTopic(lab, OUTPUTS, OUTPUT_PARTITIONS);
+  await createTopic(lab, DEAD_LETTERS, 1);
+  const outputs: Output[] = [];
+  const deadLetters: Numbered[] = [];
+  const tails = [
+    new Tail(scene, OUTPUTS, OUTPUT_PARTITIONS, (record) =>
+      journal.highest("outputs", outputs.push(record.json<Output>())),
+    ),
+    new Tail(scene, DEAD_LETTERS, 1, (record) =>
+      journal.highest("dead letters", deadLetters.push(record.json<Numbered>())),
+    ),
+  ];
+  const notesFile = join(lab.folder, "notes.jsonl");
+  writeFileSync(notesFile, "");
+  const settings = { notesFile, topic: PAYMENTS, group: GROUP, outputs: OUTPUTS, options: OPTIONS };
+  const workers = new Workers(lab, settings);
+  const needed = ledger.addReader(GROUP);
+  return {
+    faults: workers.faults,
+    needs: ["outputs", "dead letters"],
+    run: () =>
+      Promise.all([
+        ...tails.map((tail) => tail.run()),
+        watchOffsets(scene, needed),
+        waits.watchProgress(OUTPUT, "all workers wait", () => outputs.length, signal),
+      ]),
+    async judge() {
+      await using operator = lab.operator();
+      await until("the workers finish all records", () => isIdle(operator));
+      await workers.stop();
+      for (const tail of tails) await tail.finish();
+      const notes = readNotes(notesFile);
+      for (const note of notes)
+        if (note.kind === "start") ledger.sawTransaction(note.worker, note.key);
+      const { attempts } = OPTIONS;
+      const acknowledged = ledger.expected();
+      const { violations, repeats } = judge({
+        acknowledged,
+        notes,
+        outputs,
+        deadLetters,
+        attempts,
+      });
+      for (const { rule, message } of violations) journal.violate(rule, message);
+      for (const message of workers.surprises) journal.violate("X1", message);
+      journal.count("payments that were handled again", repeats);
+    },
+    close: () => workers[Symbol.asyncDispose](),
+  };
+}
+
+async function isIdle(operator: ClusterClient): Promise<true | undefined> {
+  const { topics } = await operator.ask("DescribeGroup", { group: GROUP });
+  return topics[0]?.lagRecords === 0 || undefined;
+}
+
+/** If the group reported too high an offset, unfinished records would be deleted, and found to be lost. */
+async function watchOffsets({ lab, signal }: Scene, needed: number[]): Promise<void> {
+  await using operator = lab.operator();
+  while (!signal.aborted) {
+    const group = await operator.ask("DescribeGroup", { group: GROUP }).catch(() => undefined);
+    for (const { partition, committed } of group?.partitions ?? [])
+      needed[partition] = committed ?? 0;
+    await waitUnless(LOOK_MS, signal);
+  }
+}

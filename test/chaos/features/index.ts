@@ -1,0 +1,28 @@
+import { answers } from "./answers.ts";
+import { appends } from "./appends.ts";
+import { archive } from "./archive.ts";
+import { compaction } from "./compaction.ts";
+import { consumers } from "./consumers.ts";
+import { erasure } from "./erasure.ts";
+import type { Feature } from "./feature.ts";
+import { freshness } from "./freshness.ts";
+import { kafkaGroups } from "./kafka-groups.ts";
+import { payments } from "./payments.ts";
+import { transactions } from "./transactions.ts";
+
+/**
+ * In the order in which they start and are judged. `archive` needs a log that no longer changes, and
+ * `appends` stops the servers to read their files, so new features go before these two.
+ */
+export const FEATURES: readonly Feature[] = [
+  payments,
+  transactions,
+  kafkaGroups,
+  consumers,
+  erasure,
+  compaction,
+  answers,
+  freshness,
+  archive,
+  appends,
+];

@@ -1,0 +1,114 @@
+/** The rules of the features report what they are meant to. */
+import assert from "node:assert/strict";
+import { Readable as Stream } from "node:stream";
+import { test } from "node:test";
+import { ProglogError } from "../../../src/base/index.ts";
+import { Histories } from "../load/histories.ts";
+import { keyOf } from "../load/ledger.ts";
+import { checkRestored } from "./archive.ts";
+import { ask, checkTopics, Floor, PROBES, STORED_AFTER_MS } from "./answers.ts";
+import type { Readable } from "./answers.ts";
+import { Commits } from "./kafka-groups.ts";
+import { checkLast } from "./transactions.ts";
+
+/** The rules that were violated since the last call. */
+function setUp(): { histories: Histories; rules: () => string[] } {
+  const histories = new Histories();
+  const found: string[] = [];
+  histories.journal.onViolation = ({ rule }) => found.push(rule);
+  return { histories, rules: () => found.splice(0) };
+}
+
+const textOf = (key: string, number = 0): string => JSON.stringify({ key, number });
+
+test("the floor is what every server has had for long enough to store it", () => {
+  const floor = new Floor(new Histories().default);
+  const [first, second, restarted] = [{}, {}, {}];
+  const offset = (): number => (floor.raise([0, 1]), floor.offset);
+  floor.report(0, first, 30, 0);
+  floor.report(0, first, 40, STORED_AFTER_MS);
+  floor.report(1, second, 25, 0);
+  floor.report(1, second, 26, STORED_AFTER_MS - 1);
+  floor.report(1, restarted, 20, STORED_AFTER_MS);
+  assert.equal(offset(), 0);
+  floor.report(1, restarted, 50, 2 * STORED_AFTER_MS);
+  assert.equal(offset(), 20);
+});
+
+test("answers below the floor are wrong, and a refusal is not", async () => {
+  const { histories, rules } = setUp();
+  const floor = new Floor(histories.topics[0] ?? assert.fail());
+  floor.offset = 20;
+  const askAll = async (log: Readable): Promise<string[]> => {
+    for (const probe of PROBES) await ask(probe, log, floor, "a reader");
+    return rules();
+  };
+  const failing = (error: ProglogError): Readable => ({
+    offsets: () => Promise.reject(error),
+    records() {
+      throw error;
+    },
+  });
+  const nearlyEmpty: Readable = {
+    offsets: () => Promise.resolve({ next: 1 }),
+    records: () => Stream.from([{ offset: 0 }]),
+  };
+  assert.deepEqual(await askAll(nearlyEmpty), ["A1", "A2", "A2", "A3"]);
+  const beyond = new ProglogError("OFFSET_OUT_OF_RANGE", "beyond", { details: { next: "0" } });
+  assert.deepEqual(await askAll(failing(beyond)), ["A1", "A1", "A1", "A1"]);
+  assert.deepEqual(await askAll(failing(new ProglogError("UNAVAILABLE", "not joined"))), []);
+  await checkTopics([floor], "a reader", () => Promise.reject(new Error("refused")));
+  await checkTopics([floor], "a reader", () => Promise.resolve([floor.history.topic]));
+  assert.deepEqual(rules(), []);
+  await checkTopics([floor], "a reader", () => Promise.resolve([]));
+  assert.deepEqual(rules(), ["A4"]);
+});
+
+test("readers get all of a transaction or nothing, each record at one place, and nothing erased", () => {
+  const { histories, rules } = setUp();
+  const { ledger } = histories;
+  ledger.setState("a/1", "committing");
+  ledger.checkComplete("reader");
+  ledger.saw("reader", 0, 5, textOf(keyOf("a/1", 0)));
+  assert.deepEqual(rules(), []);
+  ledger.checkComplete("reader");
+  ledger.saw("reader", 0, 6, textOf(keyOf("a/1", 0)));
+  ledger.saw("reader", 0, 5, "");
+  assert.deepEqual(rules(), ["K2", "K3", "K2"]);
+  const erased = ledger.takeForErasure() ?? assert.fail();
+  ledger.saw("reader", 0, 5, "");
+  ledger.checkErased(erased, "the old text");
+  ledger.setState("a/2", "open");
+  ledger.saw("reader", 0, 7, textOf(keyOf("a/2", 0)));
+  assert.deepEqual(rules(), ["K4", "K1"]);
+  checkLast(
+    histories,
+    { name: "a", partition: 0, begun: 2 },
+    { right: "a/1", ahead: "a/2", empty: undefined },
+  );
+  assert.deepEqual(rules(), ["K5", "K5"]);
+});
+
+test("the offset of a group is between its acknowledged and its requested commits", () => {
+  const { histories, rules } = setUp();
+  const check = Object.assign(new Commits(histories.journal), {
+    acknowledged: 5,
+    requested: 7,
+  }).check();
+  for (const offset of [4, 5, 7, 8]) check(offset);
+  assert.deepEqual(rules(), ["G1", "G1"]);
+});
+
+test("a restored server has the records of the cluster, and no others", () => {
+  const { histories, rules } = setUp();
+  const [one, two] = [["a"], ["a", "b"]].map((records) => ({
+    partitions: { "default/0": { lowest: 0, next: 2, records } },
+    settings: {},
+    groups: {},
+  }));
+  assert.ok(one !== undefined && two !== undefined);
+  checkRestored(histories.journal, two, two);
+  checkRestored(histories.journal, one, two);
+  checkRestored(histories.journal, two, one);
+  assert.deepEqual(rules(), ["B1", "B1"]);
+});

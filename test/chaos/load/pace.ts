@@ -1,0 +1,31 @@
+import { below } from "../../../src/base/index.ts";
+import type { Random } from "../../../src/base/index.ts";
+import { waitUnless } from "../wait.ts";
+
+const LOOK_MS = 250;
+const UTILIZATION_MAX = 0.5;
+const STEP = 1.2;
+const FACTOR_MAX = 15;
+
+/**
+ * Lengthens the pauses of all clients while this process is busy. They share one event loop, and if that were
+ * saturated, each call would take seconds, and the run would measure itself.
+ */
+export class Pace {
+  #factor = 1;
+
+  async regulate(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      const before = performance.eventLoopUtilization();
+      await waitUnless(LOOK_MS, signal);
+      const isBusy = performance.eventLoopUtilization(before).utilization > UTILIZATION_MAX;
+      const factor = isBusy ? this.#factor * STEP : this.#factor / STEP;
+      this.#factor = Math.min(FACTOR_MAX, Math.max(1, factor));
+    }
+  }
+
+  /** A random pause, which is below `msMax` on an idle machine. */
+  rest(random: Random, msMax: number, signal: AbortSignal): Promise<void> {
+    return waitUnless(below(random, msMax) * this.#factor, signal);
+  }
+}

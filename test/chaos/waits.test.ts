@@ -1,0 +1,39 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Journal } from "./load/journal.ts";
+import { TICK_MS, Waits } from "./waits.ts";
+
+const LIMITS = { calmMs: 2 * TICK_MS, stormMs: 4 * TICK_MS };
+const KIND = { name: "a record" };
+
+function setUp(): { waits: Waits; rulesAfter: (ticks: number) => string[] } {
+  const journal = new Journal();
+  const waits = new Waits(journal, LIMITS);
+  const rulesAfter = (ticks: number): string[] => {
+    for (let left = ticks; left > 0; left--) waits.tick(TICK_MS, true);
+    return journal.violations.map(({ rule }) => rule);
+  };
+  return { waits, rulesAfter };
+}
+
+test("a wait during a repair has the lower limit, and is reported once", async () => {
+  const { waits, rulesAfter } = setUp();
+  waits.begin(KIND, "a reader from the storm waits");
+  await waits.calmly(() => {
+    waits.begin(KIND, "a reader waits");
+    waits.begin(KIND, "another reader waits").end();
+    assert.deepEqual(rulesAfter(2), []);
+    assert.deepEqual(rulesAfter(1), ["W1"]);
+    assert.deepEqual(rulesAfter(10), ["W1", "W2"]);
+    return Promise.resolve();
+  });
+});
+
+test("time without a healthy majority, stalls of the test and timeouts do not count", () => {
+  const { waits, rulesAfter } = setUp();
+  waits.begin({ ...KIND, timeoutsMs: TICK_MS }, "a reader waits");
+  for (let left = 10; left > 0; left--) waits.tick(TICK_MS, false);
+  waits.tick(10 * TICK_MS, true);
+  assert.deepEqual(rulesAfter(5), []);
+  assert.deepEqual(rulesAfter(1), ["W2"]);
+});
