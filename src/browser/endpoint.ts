@@ -150,7 +150,7 @@ export class Endpoint {
     query.set("follow", "false");
     query.set("limit", "1");
     try {
-      const response = await this.#request(`/v1/records?${query}`, {}, signal);
+      const response = await this.#request(`/v1/records?${query.toString()}`, {}, signal);
       return (await response.text()) === "";
     } catch (caught) {
       // The reader waits for an offset beyond the end.

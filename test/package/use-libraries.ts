@@ -53,7 +53,7 @@ export async function useLibraries(
   const folder = makeFolder(t);
   const at = (name: string): string => join(folder, name);
   const main = join(project, "node_modules", ".bin", "proglog");
-  const [command = main, ...before] = [...(runtime.launcher ?? []), realpathSync(main)];
+  const [command, ...before] = [...(runtime.launcher ?? []), realpathSync(main)];
   const proglog = (...args: string[]): string =>
     runProgram(command, [...before, ...args], { cwd: folder, env: { ...runtime.env } });
 
