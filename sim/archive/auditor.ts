@@ -86,7 +86,7 @@ export class Auditor {
   endOf({ packs, tail }: ArchiveView): Node | undefined {
     const after = (tail.at(-1) ?? packs.at(-1))?.after;
     if (after === undefined) return undefined;
-    const node = this.#history.find(after.index - 1, after.term, after.appendedAt);
+    const node = this.#history.find(after.index - 1, after.term, after.appendedAt, this.counted);
     if (node?.isCommitted !== true)
       this.#report("A1", `the archive ends with entry ${after.index - 1}, which is not committed`);
     return node;
@@ -118,7 +118,7 @@ export class Auditor {
   ): Promise<Difference | undefined> {
     const end = this.endOf(view);
     const node = ancestorAt(end, index);
-    if (node === undefined || node !== this.#history.lastOf(log))
+    if (node === undefined || node !== this.#history.lastOf(log, node))
       return ["A1", "ends with another entry"];
     const nodes = lineageOf(node);
     const erased = new Set([...erasedBefore, ...this.#erasedIn(view, end)]);

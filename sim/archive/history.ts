@@ -1,6 +1,9 @@
 /**
  * The model: every entry that any log had, as a tree. A branch begins where a leader replaces entries,
  * and where a server continues from a restore. An entry is known by its index, term and time.
+ *
+ * Raft makes index and term unique only within one cluster. A restored copy counts its own terms, and by chance it can
+ * append at the same index in the same millisecond. Such twins have different parents, and are told apart by their branch.
  */
 import { decodeBatch, type Entry, ENTRY_TYPE } from "../../src/base/index.ts";
 import type { Log } from "../../src/log/index.ts";
@@ -28,7 +31,10 @@ export interface ModelTopic {
 }
 
 export class History {
-  readonly #nodes = new Map<string, Node>();
+  /** Nearly always one node for a key. */
+  readonly #nodes = new Map<string, Node[]>();
+  /** The entry that was appended last to each log. */
+  readonly #appended = new WeakMap<Log, Node>();
   /** The values that a committed entry of any branch erases. */
   readonly erasedValues: Set<string> = new Set();
   readonly #erasedBy = new Map<Node, readonly string[]>();
@@ -41,9 +47,14 @@ export class History {
       const parent = this.lastOf(log);
       append(entry);
       const key = keyOf(entry.index, entry.term, entry.appendedAt);
-      if (this.#nodes.has(key)) return;
-      const copy = { ...entry, payload: entry.payload.slice() };
-      this.#nodes.set(key, { entry: copy, parent, facts: factsOf(copy), isCommitted: false });
+      const twins = this.#nodes.get(key) ?? [];
+      let node = twins.find((twin) => parent === undefined || twin.parent === parent);
+      if (node === undefined) {
+        const copy = { ...entry, payload: entry.payload.slice() };
+        node = { entry: copy, parent, facts: factsOf(copy), isCommitted: false };
+        this.#nodes.set(key, [...twins, node]);
+      }
+      this.#appended.set(log, node);
     };
     log.setCommitIndex = (index) => {
       setCommitIndex(index);
@@ -55,12 +66,16 @@ export class History {
     };
   }
 
-  find(index: number, term: number, appendedAt: number): Node | undefined {
-    return this.#nodes.get(keyOf(index, term, appendedAt));
+  /** Of twins, it returns the one on the branch of `near`. */
+  find(index: number, term: number, appendedAt: number, near?: Node): Node | undefined {
+    const twins = this.#nodes.get(keyOf(index, term, appendedAt)) ?? [];
+    if (twins.length < 2 || near === undefined) return twins[0];
+    const shared = Math.min(index, near.entry.index);
+    return twins.find((twin) => ancestorAt(twin, shared) === ancestorAt(near, shared)) ?? twins[0];
   }
 
-  lastOf({ lastIndex, lastTerm, lastAppendedAt }: Log): Node | undefined {
-    return this.find(lastIndex, lastTerm, lastAppendedAt);
+  lastOf(log: Log, near: Node | undefined = this.#appended.get(log)): Node | undefined {
+    return this.find(log.lastIndex, log.lastTerm, log.lastAppendedAt, near);
   }
 
   /** The values that an entry erases. Each value is appended only once. */
