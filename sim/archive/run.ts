@@ -3,12 +3,13 @@
  * delays and loses requests, backups, restores, and a server that competes for the archive.
  * `auditor.ts` lists the rules.
  */
+import { isIncomplete } from "../../src/archive/index.ts";
 import { below, DEFAULT_TARGET, ProglogError, type Random } from "../../src/base/index.ts";
 import { collectRejections, Nemesis, Play, worldOf } from "../harness/index.ts";
 import { type RunOptions, type RunResult, violationOf } from "../outcome.ts";
 import { ReplicaCluster } from "../replica/cluster.ts";
 import type { ReplicaMachine } from "../replica/machine.ts";
-import { Archiver, isExpected } from "./archiver.ts";
+import { Archiver, CLUSTER_ID, isExpected } from "./archiver.ts";
 import { NO_STORE_FAULTS } from "./bucket.ts";
 import { ask, Load, reclaim } from "./load.ts";
 import { Operator } from "./operator.ts";
@@ -143,13 +144,21 @@ export class ArchiveRun {
     archive.bucket.faults = backups.bucket.faults = NO_STORE_FAULTS;
     const all = [...this.archivers, this.rival];
     for (const { machine, writer } of all) ask(machine, async () => writer?.flush());
-    await this.#until("I11", () => {
-      if (all.some(({ hasCaughtUp }) => hasCaughtUp)) return undefined;
+    const isArchived = (): boolean => all.some(({ hasCaughtUp }) => hasCaughtUp);
+    await this.#until("I11", async () => {
+      if (isArchived() || (await this.#abandonedEnd()) !== undefined) return undefined;
       const problems = all.map(
         ({ machine, writer }) => `${machine.name}: ${writer?.status.problem}`,
       );
       return `no leader has archived its log; ${problems.join("; ")}`;
     });
+    const index = isArchived() ? undefined : await this.#abandonedEnd();
+    if (index !== undefined) {
+      stage.count("abandonedArchives");
+      const refusal = await play.answer(this.operator.restore(archive, { kind: "index", index }));
+      if (refusal !== undefined) stage.report("A4", `an abandoned archive: ${refusal.message}`);
+      return;
+    }
     await this.#until("A3", async () => {
       const view = await archive.look();
       return archive.bucket.inFlight > 0 ? "requests continue" : view && archive.leftover(view);
@@ -159,6 +168,19 @@ export class ArchiveRun {
     if (refusal !== undefined) stage.report("A4", `after the faults: ${refusal.message}`);
     for (const auditor of [archive, backups])
       await play.answer(this.operator.restoreEmptiest(auditor));
+  }
+
+  /**
+   * The last index of an archive whose owner has lost its disk during the first upload. No server may continue such a
+   * part, because it can be of any age. The refusal advises a restore to an index, so that must work.
+   */
+  async #abandonedEnd(): Promise<number | undefined> {
+    const { stage, rival } = this;
+    if (stage.mixture.rival !== "successor") return undefined;
+    const view = await stage.archive.look();
+    if (view === undefined || view.nextIndex === 0) return undefined;
+    const hasOwner = [CLUSTER_ID, rival.clusterId].includes(view.head.owner);
+    return !hasOwner && isIncomplete(view.head, view.nextIndex) ? view.nextIndex - 1 : undefined;
   }
 
   /** Runs until `missing` returns nothing. Its last text is the message of the violation. */
