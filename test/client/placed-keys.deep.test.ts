@@ -6,8 +6,8 @@ import { connect, text } from "../../src/client/index.ts";
 import type { Client, ProducerOptions } from "../../src/client/index.ts";
 import { ClusterLog } from "../../src/replica/index.ts";
 import { startCluster } from "../support/cluster.ts";
-import { assertPlaced, keyed } from "../support/placed-keys.ts";
-import type { Keyed } from "../support/placed-keys.ts";
+import { assertPlaced, keyed } from "./placed-keys.ts";
+import type { Keyed } from "./placed-keys.ts";
 
 interface Change {
   readonly from: number;

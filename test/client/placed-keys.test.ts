@@ -7,7 +7,7 @@ import { Connection } from "../../src/client/connection/connection.ts";
 import type { Client } from "../../src/client/index.ts";
 import { startTestServer } from "../../src/testing/index.ts";
 import type { TestServer } from "../../src/testing/index.ts";
-import { assertPlaced, keyed, placeOf } from "../support/placed-keys.ts";
+import { assertPlaced, keyed, placeOf } from "./placed-keys.ts";
 
 /** The next stream of a producer loses its answers. It calls `then` for each, and ends after `count` of them. */
 function loseAnswers(t: TestContext, count: number, then: (lost: number) => Promise<void>): void {
