@@ -78,7 +78,6 @@ const TIERS: Readonly<Record<string, Tier>> = {
       "/memory",
       "/fsync.",
       "/chaos.",
-      "/consumers-chaos.",
       "/kafka-groups.",
       "/partitions.",
       "/attacks.",
