@@ -57,7 +57,7 @@ export async function getOffsets(context: GatewayContext, exchange: Exchange): P
   const timestamp = query.get("timestamp_ms");
   const jsonOf = async (log: PartitionReader): Promise<object> => {
     const visibleEnd = (): number | undefined => partitionEnds(log).visibleEnd;
-    if (timestamp === undefined) return { ...offsetsOf(log), visible_end: visibleEnd() };
+    if (timestamp === undefined) return withFields(offsetsOf(log), { visible_end: visibleEnd() });
     const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
     const { lowest, next, stable, atTimestamp } = await offsetsSince(
       log,

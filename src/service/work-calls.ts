@@ -206,7 +206,8 @@ function shownTo(
   const others = response.refused
     .filter(({ lease }) => !ended.has(lease))
     .map(({ lease, error }) => ({ lease, error: access?.shown(error) ?? error }));
-  return { ...response, refused: [...denied, ...others] };
+  const { leases, lagRecords, heldBack, topicEpoch } = response;
+  return { leases, refused: [...denied, ...others], lagRecords, heldBack, topicEpoch };
 }
 
 /**

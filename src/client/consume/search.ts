@@ -1,5 +1,12 @@
 import { decodeSearchResponse, encodeSearchRequest } from "../../api/index.ts";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, readable, reading, searchPages } from "../../base/index.ts";
+import {
+  ALL_PARTITIONS,
+  DEFAULT_TOPIC,
+  readable,
+  reading,
+  searchPages,
+  withFields,
+} from "../../base/index.ts";
 import type { FoundFacts, SearchOptions, SearchPage, SearchRequest } from "../../base/index.ts";
 import { unlessAborted } from "../abort.ts";
 import type { Calls } from "../calls.ts";
@@ -36,14 +43,14 @@ export function search(
     const held = await heldByOldServer(calls.connection, topic, signal);
     return held.filter(({ partition, to: last }) => {
       if (target.partition === ALL_PARTITIONS) return (end[partition] ?? 0) < last;
-      return partition === (target.partition ?? 0) && (end[0] ?? 0) < last;
+      return partition === target.partition && (end[0] ?? 0) < last;
     });
   };
   const ask = async (request: SearchRequest): Promise<SearchPage<FoundRecord>> => {
     const page = await reading(() => call(encodeSearchRequest(request)));
     const records = page.records.map((record) => readable({ topic, ...record }));
     const { heldBack = await heldBehind(page, request), ...rest } = page;
-    return { ...rest, records, ...(heldBack.length > 0 && { heldBack }) };
+    return withFields(rest, { records, ...(heldBack.length > 0 && { heldBack }) });
   };
   return searchPages({ ask, warn, pause: (ms) => pause(ms, signal) }, target, options);
 }
