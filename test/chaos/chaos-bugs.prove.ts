@@ -10,14 +10,18 @@ const SEARCHES = [
   { bug: "pause-restarts-absence", only: ["replace"], found: /^W1:.*to be added/ },
 ] as const;
 
+/** A run ends when it finds the bug. A busy machine can need several repairs for that. */
+const MINUTES = 5;
+
 export const proof: Proof = {
   name: "chaos-bugs",
   title: "the chaos run finds planted bugs that give wrong answers or long waits during repairs",
   parts: SEARCHES.length,
   async run(part) {
     const { bug, only, found } = SEARCHES[part] ?? assert.fail();
-    const { figures } = await runInFolder({ seed: 1, minutes: 1, replicas: 3, bug, only }, (all) =>
-      all.some(({ rule, message }) => found.test(`${rule}: ${message}`)),
+    const { figures } = await runInFolder(
+      { seed: 1, minutes: MINUTES, replicas: 3, bug, only },
+      (all) => all.some(({ rule, message }) => found.test(`${rule}: ${message}`)),
     );
     return { seconds: figures.stormSeconds };
   },

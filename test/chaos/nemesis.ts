@@ -24,6 +24,8 @@ const HEALING_MS_TO = 45_000;
 const UPGRADE_SHARE = 1 / 8;
 const STORM_SHARE = 1 / 4;
 const STORM_MS_MAX = 45_000;
+/** Without storms, the time between repairs. Readers need it to learn what all servers have. */
+const QUIET_MS_MAX = 12_000;
 const CALM_PATIENCE_MS = 180_000;
 /** Enough for each client to begin a wait, which ends when it has recovered from the storm. */
 const RECOVERY_MS = 500;
@@ -117,7 +119,9 @@ export class Nemesis {
   async #playAlone(fault: Fault, stage: Stage): Promise<void> {
     const { lab, waits, histories, runMs } = this.#options;
     const { journal } = histories;
-    await waitUnless(Math.min(runMs * STORM_SHARE, STORM_MS_MAX), stage.signal);
+    const hasStorms = this.possible.some(({ lane }) => lane !== "repair");
+    const gapMs = Math.min(runMs * STORM_SHARE, hasStorms ? STORM_MS_MAX : QUIET_MS_MAX);
+    await waitUnless(gapMs, stage.signal);
     await stage.until(() => lab.isUpgraded, Infinity);
     this.#isStormOver = true;
     const isHealed = await stage.until(() => this.#isHealed(), CALM_PATIENCE_MS);

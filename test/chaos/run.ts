@@ -127,7 +127,7 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
     const clients = Promise.all(parts.map(async (part) => part.run?.()));
     void keepTime(waits, watch, signal);
     await Promise.race([warmedUp(waits, journal), clients]);
-    void untilEnough(runMs, lacks, signal).then(() => faultsOver.abort());
+    void untilEnough(runMs, lacks, tell, signal).then(() => faultsOver.abort());
     const begunMs = journal.nowMs;
     tell("the faults begin");
     await Promise.race([nemesis.run(), clients]);
@@ -169,9 +169,12 @@ async function storm(lab: Lab, parts: Part[], options: RunOptions): Promise<Outc
 async function untilEnough(
   runMs: number,
   lacks: () => readonly Violation[],
+  tell: (text: string) => void,
   signal: AbortSignal,
 ): Promise<void> {
   await waitUnless(runMs, signal);
+  if (!signal.aborted)
+    for (const { message } of lacks()) tell(`the run continues, because ${message}`);
   const endMs = performance.now() + OVERTIME_MS_MAX;
   while (!signal.aborted && performance.now() < endMs && lacks().length > 0) {
     await waitUnless(OVERTIME_LOOK_MS, signal);

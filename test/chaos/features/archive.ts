@@ -12,6 +12,7 @@ import type { Contents } from "../../system/archive/contents.ts";
 import { untilArchived } from "../../system/archive/lab.ts";
 import { AgentProcess } from "../../system/support/agent.ts";
 import type { Journal } from "../load/journal.ts";
+import { patiently } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
 const COMMAND_MS_MAX = 300_000;
@@ -25,13 +26,16 @@ export function archive({ lab, journal }: Scene): Part {
     });
   return {
     async judge() {
+      const original = await patiently(() => contentsWithGapsOf(lab.addresses[0] ?? ""));
       await untilArchived(lab.addresses.join(","));
       const dataDir = join(lab.folder, "restored");
-      await proglog("archive", "verify", lab.archive);
-      await proglog("restore", lab.archive, "--data-dir", dataDir);
+      await Promise.all([
+        proglog("archive", "verify", lab.archive),
+        proglog("restore", lab.archive, "--data-dir", dataDir),
+      ]);
       await using server = new AgentProcess({ main, dataDir, flags: ["--node-name", "restored"] });
       const restored = await server.explain(async () => contentsWithGapsOf(await server.ready));
-      checkRestored(journal, restored, await contentsWithGapsOf(lab.addresses[0] ?? ""));
+      checkRestored(journal, restored, original);
     },
   };
 }

@@ -72,7 +72,8 @@ export function kafkaGroups(scene: Scene): Part {
         // The end of a partition can be a marker, for which a member commits nothing.
         const payment = { key: `last-${partition}`, number: 0, workMs: 0, fails: "never" } as const;
         const record = { key: payment.key, value: JSON.stringify(payment) };
-        const { offset } = await client.topic(PAYMENTS, { partition }).produce(record);
+        await using producer = client.topic(PAYMENTS, { partition }).producer();
+        const { offset } = await (await producer.send(record)).ack;
         histories.ledger.acknowledge(payment);
         await until(`${READER} reaches the end`, () =>
           Promise.resolve(ofPartition.acknowledged > offset || undefined),

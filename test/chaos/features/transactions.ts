@@ -16,7 +16,7 @@ import type { KafkaSession } from "../load/kafka.ts";
 import { keyOf, PAYMENT_PARTITIONS, PAYMENTS, TRANSACTION_TIMEOUT_MS } from "../load/ledger.ts";
 import type { Payment } from "../load/ledger.ts";
 import { createTopic } from "../load/operators.ts";
-import { waitUnless } from "../wait.ts";
+import { patiently, waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
 const BALANCES = "balances";
@@ -55,11 +55,13 @@ export async function transactions(scene: Scene): Promise<Part> {
       ]),
     async judge() {
       // The archive is compared with a log that no longer changes.
-      await client.changeTopic(BALANCES, { settings: { "compaction.enabled": "false" } });
-      await table.sync();
-      await using loaded = await client.topic(BALANCES).table();
-      await loaded.sync();
-      const offsets = (await groupsOf(lab.addresses.join(",")))[GROUP];
+      await patiently(() =>
+        client.changeTopic(BALANCES, { settings: { "compaction.enabled": "false" } }),
+      );
+      await patiently(() => table.sync());
+      await using loaded = await patiently(() => client.topic(BALANCES).table());
+      await patiently(() => loaded.sync());
+      const offsets = (await patiently(() => groupsOf(lab.addresses.join(","))))[GROUP];
       for (const teller of tellers) {
         const { name, partition } = teller;
         checkLast(histories, teller, {

@@ -3,6 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { below, chance, ProglogError } from "../../../src/base/index.ts";
 import type { Client, LogRecord, RecordsOptions, Table, Topic } from "../../../src/client/index.ts";
 import type { Lab } from "../lab.ts";
+import { patiently } from "../wait.ts";
 import { COMPACTED_TOPIC } from "./compacted-partition.ts";
 import type { CompactedPartition } from "./compacted-partition.ts";
 import type { Load } from "./writers.ts";
@@ -99,7 +100,7 @@ export async function checkOpenTable(
   models: readonly CompactedPartition[],
 ): Promise<void> {
   const ends = await Promise.all(models.map((model) => endOf(client, model)));
-  await table.sync();
+  await patiently(() => table.sync());
   for (const [at, model] of models.entries()) {
     const own = [...table.entries()].filter(([key]) => key.startsWith(`${model.partition}/`));
     const values = new Map(own.map(([key, record]) => [key, record.text()]));
@@ -108,7 +109,7 @@ export async function checkOpenTable(
 }
 
 async function endOf(client: Client, model: CompactedPartition): Promise<number> {
-  return (await on(client, model).offsets({ consistency: "linearizable" })).next;
+  return (await patiently(() => on(client, model).offsets({ consistency: "linearizable" }))).next;
 }
 
 /** Stops the rounds, so that the files stay as they are, and reads each partition from every server. */
@@ -117,12 +118,16 @@ export async function checkCompacted(
   models: readonly CompactedPartition[],
 ): Promise<void> {
   await using client = lab.client(END_PATIENCE_MS);
-  await client.changeTopic(COMPACTED_TOPIC, { settings: { "compaction.enabled": "false" } });
+  await patiently(() =>
+    client.changeTopic(COMPACTED_TOPIC, { settings: { "compaction.enabled": "false" } }),
+  );
   for (const model of models) {
     const end = await endOf(client, model);
     for (const { at, name } of lab.core) {
       await using own = lab.only(at, END_PATIENCE_MS);
-      const table = await read(own, model, name, { from: 0, consistency: "linearizable" });
+      const table = await patiently(() =>
+        read(own, model, name, { from: 0, consistency: "linearizable" }),
+      );
       model.checkTable(name, table, end);
     }
   }

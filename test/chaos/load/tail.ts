@@ -2,7 +2,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { ProglogError } from "../../../src/base/index.ts";
 import type { ReadRecord } from "../../../src/client/index.ts";
 import type { Scene } from "../features/feature.ts";
-import { waitUnless } from "../wait.ts";
+import { patiently, waitUnless } from "../wait.ts";
 
 const AFTER_FAILURE_MS = 100;
 const DELETION_PAUSE_MS = 4_000;
@@ -39,7 +39,7 @@ export class Tail {
 
   /** Reads the rest, after `run`. */
   async finish(): Promise<void> {
-    for (const partition of this.#next.keys()) await this.#read(partition, false);
+    for (const partition of this.#next.keys()) await patiently(() => this.#read(partition, false));
   }
 
   async #follow(partition: number): Promise<void> {
