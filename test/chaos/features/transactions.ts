@@ -99,7 +99,11 @@ async function work(scene: Scene, teller: Teller): Promise<void> {
     try {
       const producer = await producerOf(session, teller);
       while (!isOver()) {
-        const ending = chance(random, 0.05) ? "crash" : chance(random, 0.25) ? "abort" : "commit";
+        // So that a short run on a slow machine has both endings.
+        const aborts =
+          chance(random, 0.25) ||
+          (journal.countOf(COMMITTED) > 0 && journal.countOf(ABORTED) === 0);
+        const ending = chance(random, 0.05) ? "crash" : aborts ? "abort" : "commit";
         await transact(scene, producer, teller, ending);
         if (ending === "crash") break;
         await waitUnless(below(random, PAUSE_MS_MAX), signal);
