@@ -83,7 +83,10 @@ export function kafkaGroups(scene: Scene): Part {
       await members;
       histories.ledger.checkComplete(READER);
     },
-    close: () => Promise.resolve(done.abort()),
+    close() {
+      done.abort();
+      return Promise.resolve();
+    },
   };
 }
 
