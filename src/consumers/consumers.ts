@@ -240,10 +240,10 @@ export class Consumers implements ConsumerControl {
 
 /** Some errors of an entry would blame the call, or the group's topic, and so stop its worker. */
 function forWorkers(error: ProglogError): ProglogError {
-  const { code, message } = error;
-  const isRace = ["OFFSET_MISMATCH", "OFFSET_OUT_OF_RANGE", "UNKNOWN_LOG"].includes(code);
+  const isRace = ["OFFSET_MISMATCH", "OFFSET_OUT_OF_RANGE", "UNKNOWN_LOG"].includes(error.code);
   if (!isRace) return error;
-  const text = `the server reads the state of consumers again, so repeat the call: ${message}`;
+  // The workers of all groups get it, so it must not name the topic of one of them.
+  const text = "the server reads the state of consumers again: repeat the call";
   return new ProglogError("UNAVAILABLE", text, { cause: error });
 }
 
