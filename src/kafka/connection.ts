@@ -294,7 +294,7 @@ export class KafkaConnection {
     if (last?.state !== "waiting" || this.#isOver) return false;
     const { handler, header } = last;
     if (this.#exchanges.length > 1 && !handler.isPipelined) return false;
-    const refusal = this.#withoutCluster();
+    const refusal = this.#options.services.topics.readRefusal?.();
     if (refusal !== undefined) {
       // Metadata has no error that makes all clients ask another server, and kafkajs tries its next
       // bootstrap server only after a reset. Node cannot reset a connection with TLS.
@@ -319,13 +319,6 @@ export class KafkaConnection {
     API_VERSIONS.encodeResponse(writer, supportedVersions(KAFKA_ERROR.unsupportedVersion), 0);
     finish(last, framed(writer));
     return true;
-  }
-
-  /** A member that is only behind still answers, because it sends clients to the leader. */
-  #withoutCluster(): ProglogError | undefined {
-    const { topics, name } = this.#options.services;
-    const refusal = topics.readRefusal?.();
-    return refusal && topics.servers().servers.some(({ id }) => id === name) ? undefined : refusal;
   }
 
   async #run(exchange: Exchange): Promise<void> {

@@ -67,7 +67,7 @@ test("a server that belongs to no cluster refuses reads on all ports, and says w
 });
 
 test("clients do not notice a voter that catches up, which refuses reads", async (t) => {
-  const settings = { catchUpBytesPerSecond: 1024, fsync: "relaxed" } as const;
+  const settings = { catchUpBytesPerSecond: 1024, fsync: "relaxed", kafkaPort: "auto" } as const;
   const cluster = await startCluster(t, 3, { settings });
   const leader = await cluster.untilLed();
   const at = cluster.agents.findIndex((agent) => agent !== leader);
@@ -82,6 +82,8 @@ test("clients do not notice a voter that catches up, which refuses reads", async
   const late = await cluster.start(at);
   await until(() => late.replica.leader !== undefined, "the server finds no leader");
   await assertRefusesReads(late, /catching up/);
+  using kafka = await KafkaClient.open(late.kafkaAddress ?? "");
+  await assert.rejects(kafka.ask(API_VERSIONS, 0, {}), /closed the connection|ECONNRESET/);
 
   const others = cluster.agents.filter((agent) => agent !== late);
   await until(() => others.every(({ commitLog }) => commitLog.highWatermark === 1), "no record");
