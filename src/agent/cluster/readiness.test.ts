@@ -17,12 +17,15 @@ const membersWith = (voters: number[], learners: number[] = []) => ({
 /** A replica whose read barriers the test confirms and ends. */
 function watched(configuration = membersWith([OWN, OTHER, THIRD])) {
   const clock = new ManualClock();
-  const status = { leader: 0, configuration };
+  const status = { leader: 0, configuration, isEstablished: false };
   let changed = (): void => undefined;
   let barrier: { confirm(): void; resolve(): void; reject(error: Error): void } | undefined;
   const replica = {
     replicaId: OWN,
     status,
+    get isLeading() {
+      return status.isEstablished;
+    },
     onChange: (listener: () => void) => {
       changed = listener;
       return () => undefined;
@@ -93,6 +96,14 @@ test("after its start, a member refuses reads until it has caught up", async () 
   assert.deepEqual(server.state(), BEHIND);
   await server.apply();
   assert.deepEqual(server.state(), READY);
+});
+
+test("a server that is elected after its start refuses reads until it knows what is committed", () => {
+  const server = watched();
+  server.set({ leader: OWN });
+  assert.deepEqual(server.state(), BEHIND);
+  server.set({ isEstablished: true });
+  assert.equal(server.state()[1], "answers");
 });
 
 test("without a leader, a voter answers from what it has after a while, and a new learner never", () => {

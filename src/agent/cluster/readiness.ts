@@ -7,7 +7,10 @@ const NOT_JOINED = "the server has not joined a cluster yet";
 const NO_LEADER = "no leader is known";
 const CATCHING_UP = "the server is catching up with the leader";
 
-type WatchedReplica = Pick<Replica, "replicaId" | "status" | "onChange" | "readBarrier">;
+type WatchedReplica = Pick<
+  Replica,
+  "replicaId" | "status" | "isLeading" | "onChange" | "readBarrier"
+>;
 
 /**
  * Decides whether this server is ready, and whether it answers reads.
@@ -91,7 +94,8 @@ export class ClusterReadiness {
     const isLastResort =
       this.#leaderlessMs >= limits.leaderlessReadsAfterMs && !configuration.learners.some(isOwn);
     const refuses = !isMember || (this.#isBehind && !isLastResort);
-    this.#refusal = refuses && leader !== this.#replica.replicaId ? reason : undefined;
+    // A leader has all committed entries, but knows which they are only when one of its own is committed.
+    this.#refusal = refuses && !this.#replica.isLeading ? reason : undefined;
     this.#onChange(reason);
     return reason;
   }
