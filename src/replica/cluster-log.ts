@@ -242,8 +242,8 @@ export class ClusterLog {
     return this.#replica.isLeading;
   }
 
-  get isPlacementChecked(): boolean {
-    return this.#replica.isPlacementChecked;
+  get isPlacementAlwaysChecked(): boolean {
+    return this.#replica.isPlacementAlwaysChecked;
   }
 
   readBarrier(signal?: AbortSignal): Promise<void> {

@@ -447,6 +447,11 @@ export class Replica implements AsyncDisposable {
     return leader !== undefined && !older.some(({ name }) => name === leader.name);
   }
 
+  /** Whether that also holds for any next leader. */
+  get isPlacementAlwaysChecked(): boolean {
+    return this.isPlacementChecked && !this.#options.olderServers?.(PLACEMENT_LEVEL).length;
+  }
+
   /** Creates, changes or deletes a topic on all replicas. See `Appends.changeTopic`. */
   changeTopic(request: TopicRequest, signal?: AbortSignal): Promise<void> {
     return this.appends.changeTopic(request, signal);

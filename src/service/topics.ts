@@ -98,8 +98,8 @@ export interface Topics {
   /** Whether this server is the leader, and can decide appends. */
   readonly isLeading: boolean;
 
-  /** Whether the leader is known, and refuses appends with an outdated `partitionCount`. */
-  readonly isPlacementChecked?: boolean;
+  /** Whether the leader is known, and any leader refuses appends with an outdated `partitionCount`. */
+  readonly isPlacementAlwaysChecked?: boolean;
 
   /** The retention of `default`, which has no settings; 0: no limit. */
   readonly retention: RetentionSettings;

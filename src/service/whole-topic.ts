@@ -56,7 +56,7 @@ export function inPartition(error: ProglogError, partition: number): ProglogErro
 const keylessRequests = new WeakMap<PartitionReader | Topics, number>();
 
 /**
- * The number of partitions for which to place keys; the append must state it. If the leader checks it,
+ * The number of partitions for which to place keys; the append must state it. If every leader checks it,
  * a guess is enough, so a server that is behind does not wait. Otherwise, a missing topic is created
  * if `create` is set.
  */
@@ -67,7 +67,7 @@ export async function partitionCountFor(
   origin?: AppendOrigin,
 ): Promise<number> {
   if (topic === DEFAULT_TOPIC) return 1;
-  if (topics.isPlacementChecked === true) return topics.named(topic)?.partitionCount ?? 1;
+  if (topics.isPlacementAlwaysChecked === true) return topics.named(topic)?.partitionCount ?? 1;
   // With an outdated number of partitions, two servers would put one key into different partitions.
   await topics.readBarrier(signal);
   if (create === true && topics.named(topic) === undefined) {

@@ -134,6 +134,18 @@ test("keys are placed again, once and in order", async (t) => {
     }
   });
 
+  await t.test(
+    "by a follower that catches up first, if the next leader may be older",
+    async (t) => {
+      t.mock.getter(replica, "isPlacementAlwaysChecked", () => false);
+      const barrier = t.mock.method(ClusterLog.prototype, "readBarrier");
+      await admin.createTopic("mixed", { partitions: 4 });
+      await overHttp.topic("mixed", { partition: "all" }).produceAll(records);
+      assert.ok(barrier.mock.callCount() > 0);
+      await assertPlaced(admin, "mixed", 4, records);
+    },
+  );
+
   await t.test("by a follower that catches up first, if the leader is older", async (t) => {
     t.mock.getter(replica, "isPlacementChecked", () => false);
     const appendAll = t.mock.method(leader.replica, "appendAll");
