@@ -52,9 +52,10 @@ export const healthIntervalMs = 1_000;
 export const healthTimeoutMs = 1_000;
 /**
  * A stream waits for `followSilenceMsMin` before it leaves a server that is not ready. Each move without a
- * record doubles that time up to this one, because a slow connection also delays health checks.
+ * record doubles that time, because a slow connection also delays health checks. The doubling begins again
+ * after a server that stayed ready for this much longer, or the restarts of months would add up.
  */
-export const unreadyWaitMsMax = 10_000;
+export const readyLongMs = 10_000;
 /** If the last health check of a server is older, a read waits for a new one. */
 export const healthResultMsMax = 10_000;
 /** The interval of a client's certificate checks. A change takes effect after two checks. */

@@ -147,7 +147,7 @@ export async function* readBatches(
     } catch (caught) {
       silence.end();
       if (caught === SERVER_NOT_READY) {
-        moves += 1;
+        moves = silence.wasLongReady ? 0 : moves + 1;
         continue;
       }
       const error = connection.errorOf(caught, range.signal);

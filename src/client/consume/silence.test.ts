@@ -55,12 +55,15 @@ test("a silent stream causes one call to the leader for each period of silence",
   assert.deepEqual(routes, ["leader", "leader"]);
 });
 
-test("after any number of moves, a stream that has waited for ten seconds leaves an unready server", (t) => {
+test("each move doubles the wait at an unready server, unless the server was ready for long", (t) => {
   let nowMs = 0;
   t.mock.method(performance, "now", () => nowMs);
-  const { silence } = waiting(t, { next: 7 }, 0, 40);
-  nowMs = limits.unreadyWaitMsMax - 1;
-  assert.equal(silence.mayLeave, false);
-  nowMs += 1;
-  assert.equal(silence.mayLeave, true);
+  const { silence } = waiting(t, { next: 7 }, 0, 6);
+  const stateAfter = (ms: number): boolean[] => {
+    nowMs += ms;
+    return [silence.mayLeave, silence.wasLongReady];
+  };
+  assert.deepEqual(stateAfter(64 * limits.followSilenceMsMin - 1), [false, false]);
+  assert.deepEqual(stateAfter(1), [true, false]);
+  assert.deepEqual(stateAfter(limits.readyLongMs), [true, true]);
 });

@@ -46,7 +46,7 @@ export class Silence {
     // On a slow connection, one message can need longer than the first limit.
     const grownMs = Math.max(patienceMs, limits.followSilenceMsMin) * 2 ** silentStreams;
     this.#limitMs = range.follow ? Math.min(grownMs, limits.timerMsMax) : patienceMs;
-    this.#unreadyMs = Math.min(limits.followSilenceMsMin * 2 ** moves, limits.unreadyWaitMsMax);
+    this.#unreadyMs = limits.followSilenceMsMin * 2 ** moves;
   }
 
   /** The reader waits for this offset from now on. */
@@ -58,6 +58,11 @@ export class Silence {
   /** Whether the stream has waited long enough to leave a server that is not ready. */
   get mayLeave(): boolean {
     return this.#timer !== undefined && performance.now() - this.#beganMs >= this.#unreadyMs;
+  }
+
+  /** Whether the server was still ready long after that. Then no slow connection has delayed its health checks. */
+  get wasLongReady(): boolean {
+    return performance.now() - this.#beganMs >= this.#unreadyMs + limits.readyLongMs;
   }
 
   #wait(offset: number): void {
