@@ -105,7 +105,7 @@ async function firstBefore(
     const found = await turns.run(search.subject, async () => {
       // Other searches may have read these records during the wait.
       if (!mustRead()) return undefined;
-      if (performance.now() > search.endMs) throw unfinished(log, next, end);
+      if (performance.now() > search.endMs) throw unfinished(log, next);
       const step = new Step(next, end, timestampMs);
       await withMemory(SEARCH_MEMORY_BYTES, () => step.run(log, search));
       const { to, newestMs, bytes } = step;
@@ -120,8 +120,9 @@ async function firstBefore(
   return undefined;
 }
 
-function unfinished({ topic, partition }: PartitionReader, at: number, end: number): ProglogError {
-  const reached = `offset ${at} of ${end} in partition ${partition} of ${topic}`;
+function unfinished({ topic, partition }: PartitionReader, at: number): ProglogError {
+  // Callers repeat the search while this text changes, so it has nothing else that grows.
+  const reached = `offset ${at} in partition ${partition} of ${topic}`;
   const message = `the search by time has reached only ${reached}: try again, and it continues there`;
   return new ProglogError("DEADLINE_EXCEEDED", message, {
     notAppended: true,

@@ -236,7 +236,7 @@ test("a search that runs out of time fails, and the next one continues", async (
     ...["group", "reset", "billing", "--topic", "copied", "--to", new Date(185).toISOString()],
     ...["--address", subject.server.address],
   ]);
-  assert.match(stderr, /has reached offset 7 of 12 in partition 0 of copied/);
+  assert.match(stderr, /has reached offset 7 in partition 0 of copied/);
   assert.match(stdout, /copied +0 +0 +9/);
 });
 
