@@ -6,6 +6,7 @@ import * as limits from "./limits.ts";
 import { clientOf } from "./operator.ts";
 import { duration } from "./output/group-text.ts";
 import { namesInWords } from "./output/names.ts";
+import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
 
 /** A topic whose readers stop at open transactions. */
@@ -70,18 +71,21 @@ export async function heldInGroup(
   await using client = connectTo(context, addressOf(context, options), options);
   const held: HeldTopic[] = [];
   for (const [name, numbers] of suspects) {
-    const topic = await client.describeTopic(name, { signal: context.signal }).catch(unlessHidden);
+    const topic = await client
+      .describeTopic(name, { signal: context.signal })
+      .catch((caught: unknown) => withoutTopic(context, name, caught));
     if (topic === undefined) continue;
     held.push(...(await heldInTopic(context, options, topic, (each) => numbers.has(each))));
   }
   return held;
 }
 
-/** A topic that the caller may not see, or that was just deleted, does not fail the description. */
-function unlessHidden(caught: unknown): undefined {
-  const { code } = ProglogError.from(caught);
-  if (code === "PERMISSION_DENIED" || code === "UNKNOWN_LOG") return undefined;
-  throw caught;
+/** A topic that is hidden from the caller, deleted or unavailable does not fail the description of its group. */
+function withoutTopic(context: Context, name: string, caught: unknown): undefined {
+  const { code, message, retryable } = ProglogError.from(caught);
+  if (retryable) notice(context, `open transactions of ${name} are not shown: ${message}`);
+  else if (code !== "PERMISSION_DENIED" && code !== "UNKNOWN_LOG") throw caught;
+  return undefined;
 }
 
 function adviceFor(held: Omit<HeldTopic, "advice">, address: string | undefined): string {
