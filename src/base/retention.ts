@@ -34,5 +34,5 @@ export function zeroDeletesAll(setting: string, topic?: string): string {
 
 /** The warning for a flag, a variable or an option that is 0. */
 export function zeroKeepsAll(source: string): string {
-  return `${source}: 0 means no limit here, but as the retention of a topic in a client or over HTTP it deletes all records. Write unlimited`;
+  return `${source}: 0 means no limit. Write unlimited instead, because 0 deletes all records in the settings retention.ms and retention.bytes of a topic`;
 }

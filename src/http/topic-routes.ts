@@ -208,12 +208,18 @@ function readSettings(body: JsonObject): TopicSettings {
     if (Object.hasOwn(given, name)) {
       throw invalid(`${name} is given in "retention" and in "settings": give it once`);
     }
-    settings.push([
-      name,
-      limit === -1 || isUnlimited(limit) ? "-1" : String(asWholeNumber(limit, name)),
-    ]);
+    settings.push([name, limitAsSetting(limit, name)]);
   }
   return withNumericRetention(Object.fromEntries(settings));
+}
+
+function limitAsSetting(limit: unknown, name: string): string {
+  if (limit === -1 || isUnlimited(limit)) return "-1";
+  try {
+    return String(asWholeNumber(limit, name));
+  } catch (caught) {
+    throw invalid(`${ProglogError.from(caught).message}. For no limit, write "unlimited"`);
+  }
 }
 
 function topicToJson({ name, id, settings, compaction: state, partitions }: TopicInfo): object {

@@ -66,6 +66,13 @@ describe("the default retention", () => {
     assert.deepEqual(await stated("used"), { [MS]: "5" });
   });
 
+  test("is replaced by unlimited, which tools read back as -1", async () => {
+    const name = await create({ [MS]: "unlimited" });
+    assert.deepEqual(await stated(name), { [MS]: "-1" });
+    await replace(name, { [MS]: "unlimited", [BYTES]: "unlimited" });
+    assert.deepEqual(await inForce(name), { [MS]: "-1", [BYTES]: "-1" });
+  });
+
   for (const [how, run] of Object.entries({
     AlterConfigs: (name: string) => replace(name, {}),
     IncrementalAlterConfigs: (name: string) => reset(name, MS, BYTES, POLICY),

@@ -3,7 +3,9 @@ import {
   checkNewTopicSettings,
   checkTopicSettings,
   isInternalName,
+  isUnlimited,
   ProglogError,
+  RETENTION_SETTINGS,
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
 import { isAllowed } from "../call.ts";
@@ -17,11 +19,11 @@ export function settingsOf(
   configs: readonly { readonly name: string; readonly value: string | null }[],
 ): GivenSettings {
   // The log takes an empty value for a removal, and a space for an empty list.
-  const isEmptyPolicy = (name: string, value: string | null): boolean =>
-    name === "cleanup.policy" && value === "";
-  return Object.fromEntries(
-    configs.map(({ name, value }) => [name, isEmptyPolicy(name, value) ? " " : value]),
-  );
+  const valueOf = (name: string, value: string | null): string | null => {
+    if (name === "cleanup.policy" && value === "") return " ";
+    return isUnlimited(value) && RETENTION_SETTINGS.some((each) => each === name) ? "-1" : value;
+  };
+  return Object.fromEntries(configs.map(({ name, value }) => [name, valueOf(name, value)]));
 }
 
 /** The settings for the log, where an empty value removes one. */

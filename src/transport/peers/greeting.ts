@@ -55,7 +55,10 @@ export function checkHello(own: Greeter, hello: Hello, role: PeerRole): Refused 
   }
   if (to.name !== own.name) return { refusal: "recipient", text: `this is the server ${own.name}` };
   if (to.replicaId !== 0 && to.replicaId !== own.replicaId) {
-    return { refusal: "replica", text: `this is replica ${own.replicaId}` };
+    return {
+      refusal: "replica",
+      text: `this is replica ${own.replicaId}, not ${to.replicaId}: the server has a new data directory, and the leader replaces the former replica`,
+    };
   }
   if (role.kind === "peer" && role.name !== from.name) {
     return { refusal: "identity", text: `the certificate belongs to ${role.name}` };
