@@ -380,7 +380,7 @@ export function unknownTopicSetting(
 export function topicSettingNotices(
   settings: TopicSettings,
   topic?: string,
-  storedMax = Infinity,
+  storedMax: number = Infinity,
 ): string[] {
   const stored = Object.entries(settings)
     .filter(([name, value]) => value !== "" && !BY_NAME.has(name))

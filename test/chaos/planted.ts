@@ -39,7 +39,7 @@ const OWN: readonly Mistake[] = [
   {
     name: "empty-server-answers-kafka",
     file: "src/kafka/connection.ts",
-    find: "const refusal = this.#withoutCluster();",
+    find: "const refusal = this.#options.services.topics.readRefusal?.();",
     replace: "const refusal = undefined;",
     why: "a server without a cluster tells Kafka's clients that there are no topics",
   },
