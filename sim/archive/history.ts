@@ -3,7 +3,7 @@
  * and where a server continues from a restore. An entry is known by its index, term and time.
  *
  * Raft makes index and term unique only within one cluster. A restored copy counts its own terms, and by chance it can
- * append at the same index in the same millisecond. Such twins have different parents, and are told apart by their branch.
+ * append at the same index in the same millisecond. Such twins have different parents, so `find` chooses by the branch.
  */
 import { decodeBatch, type Entry, ENTRY_TYPE } from "../../src/base/index.ts";
 import type { Log } from "../../src/log/index.ts";
