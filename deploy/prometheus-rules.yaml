@@ -60,6 +60,22 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.job }} has an archive, but no leader writes to it"
+      # The leader has repaired by then what it can.
+      - alert: ProglogArchiveDamaged
+        expr: max by (job) (proglog_archive_damaged_objects) > 0
+        for: 15m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The archive of {{ $labels.job }} has {{ $value }} missing or damaged objects"
+      # A failing upload shows in the lag.
+      - alert: ProglogArchiveMaintenanceFailing
+        expr: max by (job, task) (proglog_archive_failing{task=~"maintenance|check|scrub"}) > 0
+        for: 25m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The task {{ $labels.task }} of the archive of {{ $labels.job }} keeps failing"
       # In the last five minutes, the lag was never below its highest value of the five minutes before. After a change of the
       # leader, another server reports it.
       - alert: ProglogConsumerGroupBehind
@@ -88,6 +104,13 @@ groups:
           severity: warning
         annotations:
           summary: "The consumer group {{ $labels.group }} has {{ $value }} dead letters of {{ $labels.topic }}"
+      - alert: ProglogConsumerStateDamaged
+        expr: max by (job) (proglog_consumer_state_damaged) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The leader of {{ $labels.job }} cannot read the state of consumers, so they get no records"
       # Twice the default timeout of Kafka's producers. A server that is behind can show one that has ended.
       - alert: ProglogTransactionOpen
         expr: min by (job) (proglog_transaction_oldest_age_seconds) > 120
@@ -159,6 +182,14 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $value | humanizePercentage }} of the table {{ $labels.table }} of {{ $labels.job }} is in use"
+      # Clients retry after a short burst, so only a limit that is reached again and again counts.
+      - alert: ProglogLimitReached
+        expr: sum by (job, instance, limit) (increase(proglog_limit_reached_total[5m])) > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} keeps reaching its limit {{ $labels.limit }}"
       - alert: ProglogDamage
         expr: increase(proglog_log_scrub_damaged_ranges_total[1d]) > 0
         labels:

@@ -333,7 +333,7 @@ const results = await Promise.all([
     format: "esm",
     entryPoints: ["src/browser/index.ts", "src/base/index.ts"],
     outdir: dist,
-    plugins: [importing(/^\.\.\/base\/index\.ts$/, "../base/index.js")],
+    plugins: [importing(/^(\.\.\/)+base\/index\.ts$/, "../base/index.js")],
   }),
   // On its own, because an application's bundler for web pages must find none of Node's modules.
   build({

@@ -1,13 +1,14 @@
 /**
- * Generates `src/api/gen` from `proto`. With `--check`, reports whether it is up to date.
+ * Generates the folders named `gen` in `src` from `proto`. With `--check`, reports whether they are up to date.
  *
  * The generator runs through npx with the versions pinned here. It is needed only to change the
  * protocol, not to build, so its binaries are not in the lock file.
  */
 import { spawnSync } from "node:child_process";
-import { mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import path from "node:path";
+import { plainFiles } from "./generate/plain.ts";
 
 const GENERATED = "src/api/gen";
 const PACKAGES = ["@bufbuild/buf@1.75.0", "@bufbuild/protoc-gen-es@2.17.0"];
@@ -34,12 +35,31 @@ function drift(wanted: Map<string, string>, found: Map<string, string>): string[
   return [...names].filter((name) => wanted.get(name) !== found.get(name));
 }
 
-function check(): number {
+/** Reads the descriptors of `GENERATED`, so that folder must be up to date. */
+async function derivedFiles(): Promise<Map<string, string>> {
+  const { Cluster } = await import("../src/api/gen/cluster/v1/cluster_pb.ts");
+  return plainFiles(Cluster, readFileSync("proto/cluster/v1/cluster.proto", "utf8"));
+}
+
+async function write(): Promise<void> {
+  generate(".");
+  for (const [file, text] of await derivedFiles()) {
+    mkdirSync(path.dirname(file), { recursive: true });
+    writeFileSync(file, text);
+  }
+}
+
+async function check(): Promise<number> {
   const base = mkdtempSync(path.join(tmpdir(), "proglog-generate-"));
   try {
     generate(base);
-    const different = drift(filesBelow(path.join(base, GENERATED)), filesBelow(GENERATED));
-    for (const name of different) console.error(`differs from proto: ${GENERATED}/${name}`);
+    const different = drift(filesBelow(path.join(base, GENERATED)), filesBelow(GENERATED)).map(
+      (name) => `${GENERATED}/${name}`,
+    );
+    for (const [file, text] of await derivedFiles()) {
+      if (readFileSync(file, "utf8") !== text) different.push(file);
+    }
+    for (const file of different) console.error(`differs from proto: ${file}`);
     if (different.length > 0) console.error("run: npm run generate");
     return different.length > 0 ? 1 : 0;
   } finally {
@@ -47,5 +67,5 @@ function check(): number {
   }
 }
 
-if (process.argv.includes("--check")) process.exitCode = check();
-else generate(".");
+if (process.argv.includes("--check")) process.exitCode = await check();
+else await write();

@@ -3,6 +3,7 @@ import { type Fields, ProglogError, type Random, silentObserver } from "../../sr
 import type { Log } from "../../src/log/index.ts";
 import { ProducerTable, type Replica } from "../../src/replica/index.ts";
 import type { Companion, ReplicaMachine } from "../replica/machine.ts";
+import { isAbout } from "./harm.ts";
 import { ancestorAt } from "./history.ts";
 import type { Stage } from "./stage.ts";
 
@@ -16,6 +17,8 @@ const COUNTED: Readonly<Record<string, string>> = {
   "archive.gap": "gaps",
   "archive.pack-rewritten": "rewrittenPacks",
   "archive.packs-expired": "expiries",
+  "archive.damaged": "foundHarms",
+  "archive.repaired": "archiveRepairs",
 };
 
 /** The archive's writer on one machine, wired as in a server. */
@@ -23,6 +26,8 @@ export class Archiver implements Companion {
   readonly machine: ReplicaMachine;
   clusterId: string = CLUSTER_ID;
   writer: ArchiveWriter | undefined;
+  /** The gauge `archive_damaged_objects` at the last `collect` of the writer. */
+  damagedObjects = 0;
   protected readonly stage: Stage;
   protected readonly random: Random;
   #source: PackSource | undefined;
@@ -40,9 +45,9 @@ export class Archiver implements Companion {
     this.startWriter(log);
   }
 
-  protected startWriter(log: Log): void {
+  protected startWriter(log: Log, onLost?: (error: ProglogError) => void): void {
     const { stage, machine, random } = this;
-    const { intervalMs, retentionMs, limits, holds } = stage.mixture;
+    const { intervalMs, retentionMs, limits, holds, scrubBytesPerSecond } = stage.mixture;
     const source = logSource(log, {
       clusterId: () => this.clusterId,
       barrier: (signal) =>
@@ -54,10 +59,16 @@ export class Archiver implements Companion {
     this.#source = source;
     this.#hasClaimed = false;
     this.writer = new ArchiveWriter({
-      ...{ source, intervalMs, retentionMs, limits, random },
+      ...{ source, intervalMs, retentionMs, limits, random, scrubBytesPerSecond, onLost },
       store: stage.archive.bucket.clientOf(machine.process, () => this.#look()),
       clock: machine.process.clock,
-      observer: { ...silentObserver, log: (_, event, fields) => this.#logged(event, fields) },
+      observer: {
+        ...silentObserver,
+        log: (_, event, fields) => this.#logged(event, fields),
+        gauge: (name, value) => {
+          if (name === "archive_damaged_objects") this.damagedObjects = value ?? 0;
+        },
+      },
     });
   }
 
@@ -69,6 +80,13 @@ export class Archiver implements Companion {
     };
     replica.onChange(tell);
     tell();
+  }
+
+  /** Begins a new session, as a new leader would. Its scrub reads all objects again. */
+  claimAgain(): void {
+    this.#hasClaimed = false;
+    this.writer?.setLeading(false);
+    this.writer?.setLeading(this.machine.replica?.isLeading === true);
   }
 
   /** Whether this machine leads, and the archive has all its entries. */
@@ -123,8 +141,11 @@ export class Archiver implements Companion {
     if (counter !== undefined) stage.count(counter);
     if (event === "archive.claimed") this.#hasClaimed = true;
     if (event === "archive.deposed") this.#hasClaimed = false;
+    const { harms } = stage.archive;
+    if (isAbout(harms, String(reason))) return;
+    if (event === "archive.damaged") stage.report("A9", `${this.machine.name}: ${reason}`);
     const isWrong =
-      (event === "archive.gap" && stage.isLossless) ||
+      (event === "archive.gap" && stage.isLossless && harms.length === 0) ||
       (event === "archive.diverged" && stage.mixture.rival !== "copy") ||
       (event === "archive.failed" && !isExpected(String(code), String(reason)));
     if (isWrong) stage.report("A4", `${this.machine.name}: ${event} (${task}, ${code}): ${reason}`);

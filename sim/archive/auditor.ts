@@ -1,20 +1,30 @@
 /**
  * The rules for an archive:
  *
- *     A1  It has only committed entries, and every accepted restore equals the model at its index,
- *         apart from later erasures.
- *     A2  It never loses an entry that a writer has counted, and everything that `head` lists exists.
- *     A3  No restore has content whose erasure is archived. After the faults, no object has it.
- *     A4  While the servers hold their logs, every index within the retention can be restored.
- *     A5  Appends commit while the store is down.
+ *     A1   It has only committed entries, and every accepted restore equals the model at its index,
+ *          apart from later erasures. That holds for a damaged archive too.
+ *     A2   It never loses an entry that a writer has counted, and everything that `head` lists exists,
+ *          unless the store has lost it.
+ *     A3   No restore has content whose erasure is archived. After the faults, no object has it.
+ *     A4   While the servers hold their logs, every index within the retention can be restored.
+ *     A5   Appends commit while the store is down.
+ *     A6   A restore writes no record that is removed at its target.
+ *     A7   A restore gives up only if a request fails for a minute, or if the writer replaces what it needs.
+ *          It downloads no byte of the tail twice.
+ *     A8   A target before a harmed object can be restored, and so can the target that a refusal advises.
+ *     A9   The leader replaces a harmed object whose entries it has, reports the others, and reports no intact one.
+ *     A10  A server with `archive-restore` ends when another one has its archive. It starts again only if it
+ *          has not seen that loss and cannot read the archive.
  */
 import { type ArchiveView, readArchive } from "../../src/archive/index.ts";
 import { keyOf } from "../../src/archive/packs/row.ts";
+import type { MemoryStore } from "../../src/archive/testing/memory-store.ts";
 import { decodeBatch, equalBytes, ProglogError } from "../../src/base/index.ts";
 import type { Log } from "../../src/log/index.ts";
 import { ProducerTable } from "../../src/replica/index.ts";
 import type { Report } from "../checkers/index.ts";
 import type { Bucket } from "./bucket.ts";
+import type { Harm } from "./harm.ts";
 import { ancestorAt, type History, lineageOf, textOf, topicsAfter } from "./history.ts";
 import type { ModelPartition, Node } from "./history.ts";
 
@@ -35,6 +45,8 @@ export class Auditor {
   packsEnd = 0;
   /** Values whose erasure was counted while an object had its entry: not so within a gap. */
   readonly erasedValues: Set<string> = new Set();
+  /** All objects that the store has lost or damaged, also those that are replaced by now. */
+  readonly harms: Harm[] = [];
   readonly #history: History;
   readonly #report: Report;
 
@@ -57,10 +69,18 @@ export class Auditor {
     this.counted = node;
   }
 
-  /** Checks the objects as they are now. */
-  async look(): Promise<ArchiveView | undefined> {
-    const { counted } = this;
+  /** The objects as they would be without any harm. */
+  intactCopy(): MemoryStore {
     const store = this.bucket.direct.copy();
+    for (const { key, original } of this.harms) store.objects.set(key, original);
+    return store;
+  }
+
+  /** Checks the objects as they are now, apart from their harm. */
+  async look(): Promise<ArchiveView | undefined> {
+    let { counted } = this;
+    const store = this.intactCopy();
+    const harms = [...this.harms];
     let view: ArchiveView | undefined;
     try {
       view = await readArchive(store);
@@ -73,6 +93,11 @@ export class Auditor {
     const missing = view?.packs.map(keyOf).find((key) => !store.objects.has(key));
     if (missing !== undefined) this.#report("A2", `${missing} is listed, and does not exist`);
     const end = view && this.endOf(view);
+    // Nothing lists the newest tail objects, so a claim can end the tail before a lost one.
+    for (const { row, kind } of harms) {
+      if (kind === "lost" && row?.kind === "tail" && row.after.index > (view?.head.packsEnd ?? 0))
+        counted = ancestorAt(counted, row.before.index - 1) ?? counted;
+    }
     if (counted !== undefined && ancestorAt(end, counted.entry.index) !== counted) {
       const message = `entry ${counted.entry.index} was archived, and the archive that ends at ${end?.entry.index ?? 0} lacks it`;
       this.#report("A2", message);
@@ -103,6 +128,40 @@ export class Auditor {
       if (erased.length > 0 && (packs.some(has) || tail.some(has))) values.push(...erased);
     }
     return values;
+  }
+
+  /** The values that the entries of a harmed tail object erase, while no pack of the view has those. */
+  erasedInTail({ row }: Harm, { head }: ArchiveView): string[] {
+    if (row?.kind !== "tail" || row.after.index <= head.packsEnd) return [];
+    const { index, term, appendedAt } = row.after;
+    return lineageOf(this.#history.find(index - 1, term, appendedAt, this.counted))
+      .filter(({ entry }) => entry.index >= row.before.index)
+      .flatMap((node) => this.#history.erasedBy(node));
+  }
+
+  /** Makes a log that is about to be restored report the removed records that it gets before `wholeFromIndex`. */
+  watchRestore(
+    log: Log,
+    { view, index }: Pick<Restored, "view" | "index">,
+    wholeFromIndex: number,
+  ): void {
+    const nodes = lineageOf(ancestorAt(this.endOf(view), index));
+    const topics = topicsAfter(nodes);
+    const append = log.append.bind(log);
+    log.append = (entry) => {
+      append(entry);
+      const facts = nodes[entry.index - (nodes[0]?.entry.index ?? 0)]?.facts;
+      if (facts?.kind !== "append" || entry.index >= wholeFromIndex) return;
+      for (const { topicId, partition, from, values } of facts.batches) {
+        const lowestOffset = topics.get(topicId)?.partitions[partition]?.lowestOffset ?? Infinity;
+        if (from + values.length > lowestOffset) continue;
+        if (values.some((value) => value !== "" && Buffer.from(entry.payload).includes(value)))
+          this.#report(
+            "A6",
+            `a restore to index ${index} writes the removed record of entry ${entry.index}`,
+          );
+      }
+    };
   }
 
   /** `erasedBefore`: `erasedValues` when the restore began. */

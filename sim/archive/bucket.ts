@@ -1,7 +1,8 @@
+import type { StoredObject } from "../../src/archive/index.ts";
 import { MemoryStore, storeDown } from "../../src/archive/testing/memory-store.ts";
 import type { StoreRequest } from "../../src/archive/testing/memory-store.ts";
 import { below, chance, type Random } from "../../src/base/index.ts";
-import { exponential, type Process, type World } from "../world/index.ts";
+import { exponential, hashText, type Process, type World } from "../world/index.ts";
 
 /** A late or slow request takes at most this long. */
 const LATE_MS_MAX = 4_000;
@@ -18,6 +19,10 @@ export interface StoreFaults {
   /** The client gets an error, and the request has its effect afterwards. */
   readonly late: number;
   readonly slow: number;
+  /** A download ends with an error after some of its bytes. */
+  readonly cut: number;
+  /** Whether listings have an order that is not that of the keys. */
+  readonly isUnordered: boolean;
 }
 
 export const NO_STORE_FAULTS: StoreFaults = {
@@ -26,6 +31,8 @@ export const NO_STORE_FAULTS: StoreFaults = {
   unanswered: 0,
   late: 0,
   slow: 0,
+  cut: 0,
+  isUnordered: false,
 };
 
 /** Requests that a script keeps on their way. */
@@ -35,10 +42,54 @@ export interface HeldRequests {
   release(): void;
 }
 
+/** One process's connection to a bucket. It cuts downloads, and measures what the process asks for. */
+export class Client extends MemoryStore {
+  /** The bytes that the process has got of each object. */
+  readonly downloadedBytes: Map<string, number> = new Map();
+  /** The longest time in which each request for one key has failed. */
+  longestFailureMs = 0;
+  /** How many bytes of a download arrive. */
+  arrivingBytes: (sizeBytes: number) => number = (sizeBytes) => sizeBytes;
+  readonly #failingSinceMs = new Map<string, number>();
+
+  override async get(
+    ...[key, options]: Parameters<MemoryStore["get"]>
+  ): Promise<StoredObject | undefined> {
+    const whole = await super.get(key, options);
+    if (whole === undefined) return undefined;
+    return {
+      sizeBytes: whole.sizeBytes,
+      get version() {
+        return whole.version;
+      },
+      chunks: this.#download(key, whole),
+    };
+  }
+
+  answered({ key }: StoreRequest): void {
+    this.#failingSinceMs.delete(key);
+  }
+
+  failed({ key }: StoreRequest, nowMs: number): void {
+    const sinceMs = this.#failingSinceMs.get(key) ?? nowMs;
+    this.#failingSinceMs.set(key, sinceMs);
+    this.longestFailureMs = Math.max(this.longestFailureMs, nowMs - sinceMs);
+  }
+
+  async *#download(key: string, { chunks }: StoredObject): AsyncGenerator<Uint8Array> {
+    for await (const chunk of chunks) {
+      const part = chunk.subarray(0, this.arrivingBytes(chunk.length));
+      this.downloadedBytes.set(key, (this.downloadedBytes.get(key) ?? 0) + part.length);
+      yield part;
+      if (part.length < chunk.length) throw storeDown();
+    }
+  }
+}
+
 /** The objects of one archive, and the way to them. A request outlives the process that sent it. */
 export class Bucket {
   /** For the checkers: without delays and faults. */
-  readonly direct: MemoryStore = new MemoryStore();
+  readonly direct: MemoryStore;
   faults: StoreFaults;
   /** Until this time, no request arrives. */
   downUntilMs = 0;
@@ -48,20 +99,33 @@ export class Bucket {
   onReplaced: () => void = () => undefined;
   readonly #world: World;
   readonly #random: Random;
-  /** Returns whether it keeps the request, to `send` it later. */
-  #hold: ((process: Process, request: StoreRequest, send: () => void) => boolean) | undefined;
+  /** Each returns whether it keeps the request, to `send` it later. */
+  readonly #holds = new Set<
+    (process: Process, request: StoreRequest, send: () => void) => boolean
+  >();
 
-  constructor(world: World, name: string, faults: StoreFaults) {
+  constructor(
+    world: World,
+    name: string,
+    faults: StoreFaults,
+    direct: MemoryStore = new MemoryStore(),
+  ) {
+    this.direct = direct;
     this.#world = world;
     this.#random = world.random(name);
     this.faults = faults;
   }
 
   /** The store for the present life of a process. `onAnswer` is called after each answer. */
-  clientOf(process: Process, onAnswer?: () => void): MemoryStore {
+  clientOf(process: Process, onAnswer?: () => void): Client {
     const { life } = process;
-    const store = new MemoryStore(this.direct.objects);
+    const store = new Client(this.direct.objects);
     store.pageKeysMax = 8;
+    if (this.faults.isUnordered) store.sortKeyOf = (key) => `${hashText(key) % 997} ${key}`;
+    store.arrivingBytes = (sizeBytes) =>
+      sizeBytes > 1 && chance(this.#random, this.faults.cut)
+        ? 1 + below(this.#random, sizeBytes - 1)
+        : sizeBytes;
     store.intercept = <T>(request: StoreRequest, carryOut: () => T) =>
       new Promise<T>((resolve, reject) => {
         if (life !== process.life) return;
@@ -74,7 +138,11 @@ export class Bucket {
           );
         const send = (): void => {
           const { arrivesMs, failsMs } = this.#fate();
-          if (failsMs !== undefined) answer(failsMs, () => reject(storeDown()));
+          if (failsMs === undefined) store.answered(request);
+          else {
+            store.failed(request, this.#world.nowMs + failsMs);
+            answer(failsMs, () => reject(storeDown()));
+          }
           if (arrivesMs === undefined) return;
           this.inFlight += 1;
           this.#world.after(arrivesMs, () => {
@@ -82,7 +150,7 @@ export class Bucket {
             if (failsMs === undefined) answer(this.#delayMs(), () => resolve(result));
           });
         };
-        if (this.#hold?.(process, request, send) !== true) send();
+        if (![...this.#holds].some((holds) => holds(process, request, send))) send();
       });
     return store;
   }
@@ -90,18 +158,19 @@ export class Bucket {
   /** Holds the requests of a process that have this method, and a key with this prefix. */
   hold(of: Process, method: StoreRequest["method"], prefix: string): HeldRequests {
     const held: (() => void)[] = [];
-    this.#hold = (process, request, send) => {
+    const holds = (process: Process, request: StoreRequest, send: () => void): boolean => {
       const isMeant = process === of && request.method === method && request.key.startsWith(prefix);
       if (isMeant) held.push(send);
       return isMeant;
     };
+    this.#holds.add(holds);
     return {
       get isEmpty() {
         return held.length === 0;
       },
       release: () => {
-        this.#hold = undefined;
-        for (const send of held) send();
+        this.#holds.delete(holds);
+        for (const send of held.splice(0)) send();
       },
     };
   }

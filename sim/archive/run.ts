@@ -1,6 +1,6 @@
 /**
  * The subject `archive`: replicas with their logs and the archive's writers, a store that refuses,
- * delays and loses requests, backups, restores, and a server that competes for the archive.
+ * delays and loses requests and harms objects, backups, restores, and servers that compete for the archive.
  * `auditor.ts` lists the rules.
  */
 import { isIncomplete } from "../../src/archive/index.ts";
@@ -11,16 +11,21 @@ import { ReplicaCluster } from "../replica/cluster.ts";
 import type { ReplicaMachine } from "../replica/machine.ts";
 import { Archiver, CLUSTER_ID, isExpected } from "./archiver.ts";
 import { NO_STORE_FAULTS } from "./bucket.ts";
+import { HARM_KINDS } from "./harm.ts";
 import { ask, Load, reclaim } from "./load.ts";
 import { Operator } from "./operator.ts";
+import { Repairs } from "./repairs.ts";
 import { Rival } from "./rival.ts";
 import { Stage } from "./stage.ts";
 
-const RESTORES_PER_MINUTE = 15;
+const RESTORES_PER_MINUTE = 12;
+const HARMED_COPIES_PER_MINUTE = 6;
 const RIVAL_KILLS_PER_MINUTE = 6;
 const OUTAGE_MS_MAX = 8_000;
 /** After the faults. It allows for the longest backoff, twice. */
 const SETTLE_MS = 90_000;
+/** More than the scrub takes for an object. */
+const SCRUB_MS = 500;
 const LOOK_MS = 500;
 const LINES_SHOWN = 80;
 
@@ -57,7 +62,8 @@ export class ArchiveRun {
   readonly play: Play;
   readonly load: Load;
   readonly archivers: Archiver[] = [];
-  readonly rival: Rival;
+  readonly rivals: readonly [Rival, Rival];
+  readonly repairs: Repairs;
   readonly operator: Operator;
   readonly #random: Random;
 
@@ -74,11 +80,16 @@ export class ArchiveRun {
     this.cluster.logStart.ordered(Infinity);
     // Packs give way to the event loop between their steps, so it runs after every event.
     this.play = new Play(this.cluster, true);
-    this.rival = new Rival(stage);
+    this.rivals = [new Rival(stage, 100), new Rival(stage, 101)];
+    this.repairs = new Repairs(stage);
     this.operator = new Operator(stage);
-    this.load = new Load(world, swarm.load, () =>
-      [this.cluster.leader() ?? [], this.rival.machine].flat(),
-    );
+    this.load = new Load(world, swarm.load, () => {
+      const serving = this.rivals.filter(({ isServing }) => isServing);
+      return [
+        this.cluster.leader() ?? [],
+        serving[below(this.#random, serving.length)]?.machine ?? [],
+      ].flat();
+    });
   }
 
   async storm(ms: number): Promise<void> {
@@ -88,17 +99,27 @@ export class ArchiveRun {
     const nemesis = new Nemesis(cluster);
     const anyArchiver = (): Archiver =>
       this.archivers[below(random, this.archivers.length)] as Archiver;
+    const rivals = this.rivals.slice(
+      0,
+      { none: 0, copy: 1, successor: 1, successors: 2 }[mixture.rival],
+    );
     const stops = [
       world.every(random, RESTORES_PER_MINUTE, () => void this.operator.restoreAny(archive)),
+      world.every(
+        random,
+        HARMED_COPIES_PER_MINUTE,
+        () => void this.operator.restoreHarmed(archive),
+      ),
+      world.every(random, mixture.harms, () => void this.repairs.harmAny(false)),
       world.every(random, mixture.backups, () => this.#backUp(anyArchiver())),
       world.every(random, mixture.outages, () => {
         archive.bucket.downUntilMs = world.nowMs + below(random, OUTAGE_MS_MAX);
         world.note("store down", archive.bucket.downUntilMs);
       }),
-      world.every(random, RIVAL_KILLS_PER_MINUTE, () => this.rival.restart()),
+      ...rivals.map((rival) => world.every(random, RIVAL_KILLS_PER_MINUTE, () => rival.restart())),
       world.every(random, 20, () => ask(anyArchiver().machine, (_, log) => reclaim(log))),
     ];
-    if (mixture.rival !== "none") world.after(below(random, ms), () => this.rival.machine.start());
+    for (const { machine } of rivals) world.after(below(random, ms), () => machine.start());
     await this.play.run(ms);
     for (const stop of stops) stop();
     this.load.stop();
@@ -125,7 +146,7 @@ export class ArchiveRun {
     }, true);
   }
 
-  /** First only the store stays down. Then the archive must catch up, and become clean. */
+  /** First only the store stays down. Then the archive must catch up, and become whole and clean. */
   async settle(): Promise<void> {
     const { stage, cluster, play, load } = this;
     const { archive, backups } = stage;
@@ -142,7 +163,7 @@ export class ArchiveRun {
     });
     archive.bucket.downUntilMs = 0;
     archive.bucket.faults = backups.bucket.faults = NO_STORE_FAULTS;
-    const all = [...this.archivers, this.rival];
+    const all = [...this.archivers, ...this.rivals];
     for (const { machine, writer } of all) ask(machine, async () => writer?.flush());
     const isArchived = (): boolean => all.some(({ hasCaughtUp }) => hasCaughtUp);
     await this.#until("I11", async () => {
@@ -159,6 +180,37 @@ export class ArchiveRun {
       if (refusal !== undefined) stage.report("A4", `an abandoned archive: ${refusal.message}`);
       return;
     }
+    await this.#until("A10", async () => {
+      for (const rival of this.rivals) {
+        if (rival.isServing && (await rival.isReplaced()))
+          return `${rival.machine.name} serves without its archive`;
+      }
+      return undefined;
+    });
+    await this.#restoreWhenWhole();
+    if (play.violations.length > 0) return;
+    for (const auditor of [archive, backups])
+      await play.answer(this.operator.restoreEmptiest(auditor));
+    if (stage.mixture.harms === 0) return;
+    await this.repairs.harmAny(true);
+    await this.#restoreWhenWhole();
+  }
+
+  async #restoreWhenWhole(): Promise<void> {
+    const { stage, play, repairs } = this;
+    const { archive } = stage;
+    const leader = (): Archiver | undefined =>
+      this.archivers.find(({ hasCaughtUp }) => hasCaughtUp);
+    await this.#until("A9", () => repairs.undone(leader(), ["lost", "shortened"]));
+    if ((await repairs.undone(leader(), HARM_KINDS)) !== undefined) {
+      // The scrub would read an object again only after a week.
+      leader()?.claimAgain();
+      const scrubMs = SCRUB_MS * archive.bucket.direct.objects.size;
+      await this.#until("A9", () => repairs.undone(leader(), HARM_KINDS), SETTLE_MS + scrubMs);
+    }
+    await repairs.putBack();
+    if (archive.harms.length > 0)
+      await this.#until("A9", () => (leader() ? undefined : "no leader has archived its log"));
     await this.#until("A3", async () => {
       const view = await archive.look();
       return archive.bucket.inFlight > 0 ? "requests continue" : view && archive.leftover(view);
@@ -166,8 +218,6 @@ export class ArchiveRun {
     if (play.violations.length > 0) return;
     const refusal = await play.answer(this.operator.restore(archive, { kind: "end" }));
     if (refusal !== undefined) stage.report("A4", `after the faults: ${refusal.message}`);
-    for (const auditor of [archive, backups])
-      await play.answer(this.operator.restoreEmptiest(auditor));
   }
 
   /**
@@ -175,11 +225,13 @@ export class ArchiveRun {
    * part, because it can be of any age. The refusal advises a restore to an index, so that must work.
    */
   async #abandonedEnd(): Promise<number | undefined> {
-    const { stage, rival } = this;
-    if (stage.mixture.rival !== "successor") return undefined;
+    const { stage, rivals } = this;
+    if (!stage.mixture.rival.startsWith("successor")) return undefined;
     const view = await stage.archive.look();
     if (view === undefined || view.nextIndex === 0) return undefined;
-    const hasOwner = [CLUSTER_ID, rival.clusterId].includes(view.head.owner);
+    const hasOwner = [CLUSTER_ID, ...rivals.map(({ clusterId }) => clusterId)].includes(
+      view.head.owner,
+    );
     return !hasOwner && isIncomplete(view.head, view.nextIndex) ? view.nextIndex - 1 : undefined;
   }
 
@@ -187,9 +239,10 @@ export class ArchiveRun {
   async #until(
     rule: string,
     missing: () => Promise<string | undefined> | string | undefined,
+    msMax = SETTLE_MS,
   ): Promise<void> {
     const { play, stage } = this;
-    const endMs = stage.world.nowMs + SETTLE_MS;
+    const endMs = stage.world.nowMs + msMax;
     while (play.violations.length === 0) {
       const what = await missing();
       if (what === undefined) return;

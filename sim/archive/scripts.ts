@@ -1,4 +1,5 @@
 /** Scripts for `sim/scenarios`: one server with its archive, and a successor that takes it over. */
+import type { Row } from "../../src/archive/packs/row.ts";
 import type { StoreRequest } from "../../src/archive/testing/memory-store.ts";
 import { DEFAULT_TARGET, type TopicPartition } from "../../src/base/index.ts";
 import type { Log } from "../../src/log/index.ts";
@@ -9,6 +10,8 @@ import { violationOf } from "../outcome.ts";
 import { QUIET, World } from "../world/index.ts";
 import type { Archiver } from "./archiver.ts";
 import { NO_STORE_FAULTS } from "./bucket.ts";
+import { harm, HARM_KINDS } from "./harm.ts";
+import type { Rival } from "./rival.ts";
 import { ArchiveRun } from "./run.ts";
 import { type Mixture, Stage } from "./stage.ts";
 
@@ -21,6 +24,8 @@ const CALM: Mixture = {
   storeFaults: NO_STORE_FAULTS,
   outages: 0,
   backups: 0,
+  harms: 0,
+  scrubBytesPerSecond: 0,
   holds: true,
   rival: "successor",
   intervalMs: INTERVAL_MS,
@@ -32,6 +37,7 @@ const SMALL_SEGMENTS: Mixture = { ...CALM, swarm: { ...CALM.swarm, tiny: true } 
 
 class Script extends ArchiveRun {
   readonly owner: Archiver = this.archivers[0] as Archiver;
+  readonly rival: Rival = this.rivals[0];
 
   /** Waits until a server leads. */
   async leading({ machine }: Archiver): Promise<{ readonly replica: Replica; readonly log: Log }> {
@@ -93,6 +99,8 @@ function lateRequest(
     await play.run(2 * INTERVAL_MS);
     rival.machine.start();
     await script.archive(rival);
+    // A write of the successor that is still on its way could come between the owner's requests.
+    await play.run(INTERVAL_MS);
     held.release();
     await play.run(INTERVAL_MS);
     await stage.archive.look();
@@ -139,15 +147,23 @@ export function lateRead(): Promise<readonly Violation[]> {
   });
 }
 
-/** `head` lists a new pack, but its writer gets no answers for the time of several sweeps. */
+/**
+ * `head` lists a new pack, but its writer gets no answers. The retention has been reading a pack since
+ * before that write, and a sweep comes next.
+ */
 export function unansweredListing(): Promise<readonly Violation[]> {
-  return playScript(SHORT_TAIL, async (script) => {
+  return playScript({ ...SHORT_TAIL, retentionMs: 500 }, async (script) => {
     const { play, owner, stage } = script;
     const { bucket } = stage.archive;
-    for (let i = 0; i < 8; i++) {
+    const reads = bucket.hold(owner.machine.process, "get", "packs/");
+    await play.until("the retention reads a pack", () => !reads.isEmpty);
+    const begunAtMs = stage.world.nowMs;
+    for (let i = 0; stage.world.nowMs < begunAtMs + 10_000 && play.violations.length === 0; i++) {
       const held = bucket.hold(owner.machine.process, "swap", "head");
-      if (i === 0) await script.archive(owner);
+      if (i === 0) for (let j = 0; j < 2; j++) await script.archive(owner);
       await play.until("the owner writes `head`", () => !held.isEmpty);
+      // By then the uploader has given up, and no longer protects its pack.
+      if (stage.world.nowMs > begunAtMs + 4_000) reads.release();
       bucket.faults = { ...NO_STORE_FAULTS, unanswered: 1 };
       held.release();
       bucket.faults = NO_STORE_FAULTS;
@@ -164,7 +180,8 @@ export function uploadInsideClaim(): Promise<readonly Violation[]> {
     const { play, owner, rival, stage } = script;
     const { bucket } = stage.archive;
     const held = bucket.hold(rival.machine.process, "swap", "head");
-    bucket.downUntilMs = stage.world.nowMs + INTERVAL_MS;
+    // For longer than a start repeats its requests.
+    bucket.downUntilMs = stage.world.nowMs + 2_500;
     rival.machine.start();
     await play.until("the successor writes `head`", () => !held.isEmpty);
     await script.archive(owner);
@@ -205,5 +222,65 @@ export function restartInOutage(): Promise<readonly Violation[]> {
     await script.append(owner, 1);
     await play.answer(replica.removeBefore(DEFAULT_TARGET, replica.highWatermark));
     await play.run(2_000);
+  });
+}
+
+/** A quiet topic keeps the log's start, while the records of another one are removed. */
+export function removedAtTarget(): Promise<readonly Violation[]> {
+  return playScript(SMALL_SEGMENTS, async (script) => {
+    const { play, owner } = script;
+    const { replica } = await script.leading(owner);
+    await script.append(owner, 20, ORDERS);
+    await script.archive(owner);
+    await play.answer(replica.removeBefore(ORDERS, 15));
+    await script.archive(owner);
+  });
+}
+
+/** Each kind of harm in the middle of a tail with an erasure. Listings have no order, and half of the downloads are cut. */
+export function harmedTail(): Promise<readonly Violation[]> {
+  const storeFaults = { ...NO_STORE_FAULTS, isUnordered: true };
+  // The maintenance would replace the tail by a pack.
+  const limits = { ...CALM.limits, maintenanceIntervalMs: 20_000 };
+  return playScript({ ...CALM, storeFaults, limits }, async (script) => {
+    const { play, owner, operator, stage } = script;
+    const { replica } = await script.leading(owner);
+    for (let i = 0; i < 4; i++) await script.archive(owner);
+    await play.answer(replica.eraseRecords(DEFAULT_TARGET, { from: 0, to: 2 }));
+    for (let i = 0; i < 2; i++) await script.archive(owner);
+    stage.archive.bucket.faults = { ...storeFaults, refused: 0.1, cut: 0.5 };
+    for (const kind of HARM_KINDS)
+      await play.answer(operator.restoreHarmed(stage.archive, { at: -2, kind }));
+  });
+}
+
+/** Under one leader, the store harms three packs in three ways, and loses the newest tail object. */
+export function harmedPacks(): Promise<readonly Violation[]> {
+  const limits = { ...CALM.limits, checkIntervalMs: 1_000 };
+  return playScript({ ...SMALL_SEGMENTS, scrubBytesPerSecond: 4e6, limits }, async (script) => {
+    const { play, owner, repairs, stage } = script;
+    const { direct } = stage.archive.bucket;
+    const random = stage.world.random("script");
+    await script.append(owner, 30);
+    await play.run(3_000);
+    await script.archive(owner);
+    const { packs = [], tail = [] } = (await stage.archive.look()) ?? {};
+    for (const [at, kind] of HARM_KINDS.entries())
+      repairs.add(harm(direct, packs[at] as Row, kind, random));
+    repairs.add(harm(direct, tail.at(-1) as Row, "lost", random));
+  });
+}
+
+/** A second successor takes the archive from the first, which then starts with and without the store. */
+export function replacedSuccessor(): Promise<readonly Violation[]> {
+  return playScript({ ...CALM, limits: { ...CALM.limits, headPollMs: 1_000 } }, async (script) => {
+    const { play, rivals, stage } = script;
+    for (const rival of rivals) {
+      rival.machine.start();
+      await script.archive(rival);
+    }
+    await play.run(6_000);
+    stage.archive.bucket.downUntilMs = Infinity;
+    await play.run(9_000);
   });
 }

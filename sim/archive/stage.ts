@@ -12,13 +12,18 @@ export interface Mixture {
   readonly storeFaults: StoreFaults;
   readonly outages: number;
   readonly backups: number;
+  /** Objects that the store of the running archive loses or damages. */
+  readonly harms: number;
+  /** 0: the leader only compares listings, and the store flips no bits. */
+  readonly scrubBytesPerSecond: number;
   /** Otherwise, as on disks without room, a server keeps nothing for the archive. */
   readonly holds: boolean;
   /**
-   * A single server beside the cluster. A `successor` starts with an empty disk and takes the archive
-   * over. A `copy` has the cluster's id and an earlier state of its log.
+   * A single server beside the cluster. A `successor` has `archive-restore`: it starts with an empty disk and
+   * takes the archive over. Two `successors` also take it from each other. A `copy` has the cluster's id and an
+   * earlier state of its log.
    */
-  readonly rival: "none" | "successor" | "copy";
+  readonly rival: "none" | "successor" | "successors" | "copy";
   readonly intervalMs: number;
   readonly retentionMs: number;
   readonly limits: Partial<WriterLimits>;
@@ -27,7 +32,7 @@ export interface Mixture {
 function drawMixture(random: Random): Mixture {
   const pick = <T>(of: readonly [T, ...T[]]): T => of[below(random, of.length)] ?? of[0];
   const share = (): number => pick([0, 0, 0.02, 0.1]);
-  const rival = pick(["none", "none", "none", "successor", "successor", "copy"] as const);
+  const rival = pick(["none", "none", "none", "successor", "successors", "copy"] as const);
   const swarm = drawSwarm(random);
   return {
     swarm: {
@@ -49,9 +54,14 @@ function drawMixture(random: Random): Mixture {
       unanswered: share(),
       late: share(),
       slow: share() / 2,
+      cut: share(),
+      isUnordered: chance(random, 0.5),
     },
     outages: pick([0, 3, 8]),
     backups: pick([0, 0, 10]),
+    // A server without a log cannot start from a damaged archive, so nothing could repair it after a take-over.
+    harms: rival === "none" ? pick([0, 4, 12]) : 0,
+    scrubBytesPerSecond: pick([0, 1e6]),
     holds: rival !== "none" || chance(random, 0.5),
     rival,
     intervalMs: pick([200, 1_000]),
@@ -65,6 +75,7 @@ function drawMixture(random: Random): Mixture {
       rewriteBytesPerSecond: pick([20_000, 1e6]),
       examinedPacksMax: pick([2, 600]),
       sweepIntervalMs: 4_000,
+      checkIntervalMs: 5_000,
       headPollMs: 1_000,
       pageRowsMax: pick([3, 4_096]),
     },

@@ -58,7 +58,7 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   },
   {
     name: "former-copy-keeps-erased",
-    file: "src/log/cleanup/erased-copies.ts",
+    file: "src/log/cleanup/erased-segments.ts",
     find: "table.withId(id) === undefined",
     replace: "table.copyWithId(id) !== undefined",
     why: "the content of an erased record stays on the disk in a former copy",
@@ -89,7 +89,7 @@ export const COMPACTION_BUGS: readonly Mistake[] = [
   {
     name: "first-batch-not-cut",
     file: "src/service/tails/cut.ts",
-    find: "await cut(first, offset)",
+    find: "await cut(first, offset, subject)",
     replace: "[first]",
     why: "the client of 0.2.0 repeats records after a switch",
   },

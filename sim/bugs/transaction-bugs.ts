@@ -32,8 +32,8 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "stable-offset-of-the-tail",
     file: "src/log/log.ts",
-    find: "return new CommittedPartition(partition, this.#committed, this.#tail, this.#topicReader);",
-    replace: `const records = new CommittedPartition(partition, this.#committed, this.#tail, this.#topicReader);
+    find: "return new CommittedPartition(partition, this.#committed, this.#tail, this.#batchFinder);",
+    replace: `const records = new CommittedPartition(partition, this.#committed, this.#tail, this.#batchFinder);
     const get = () => Math.min(this.topics.partition(partition)?.stableOffset ?? Infinity, records.highWatermark);
     return Object.defineProperty(records, "stableOffset", { get });`,
     why: "an end that is not committed releases readers",
@@ -118,8 +118,8 @@ export const TRANSACTION_BUGS: readonly Mistake[] = [
   {
     name: "stable-before-applied",
     file: "src/coordinator/transaction-coordinator.ts",
-    find: "await this.#groups.letAppend(() => Promise.resolve());",
-    replace: "",
+    find: "if (!this.#transactions.hasIds) return pending;",
+    replace: "if ([...this.#transactions.allPendingOffsets()].length === 0) return pending;",
     why: "after a commit, the former offset of the group counts as stable",
   },
   {

@@ -54,7 +54,7 @@
  *
  * Consumers: W1 to W6, see `sim/consumers/checker.ts`.
  *
- * The archive: A1 to A5, see `sim/archive/auditor.ts`.
+ * The archive: A1 to A10, see `sim/archive/auditor.ts`.
  *
  * Transactions: K1 to K7, see `sim/transactions/ledger.ts`.
  *

@@ -55,6 +55,8 @@ export class Server implements Companion {
       topics,
       deleteBefore: (offset) =>
         replica.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+      changeTopic: (change) => replica.changeTopic({ ...change, isOfServer: true }),
+      mayProduce: () => true,
       onLeaderChange: (listener) => replica.onChange(listener),
       isKafkaGroup: () => Promise.resolve(false),
       clock,

@@ -294,10 +294,12 @@ class ConsumerRun implements Crew {
     const group = this.#anyGroup();
     const key = { group: group.plan.name, topic: TOPIC };
     const table = this.servers.leader?.consumers.table;
-    const [lane] = table?.describe(key, 1)?.lanes ?? [];
-    if (lane === undefined) return;
-    group.at(lane).isSkipped = true;
-    table?.skip(key, lane).catch(failure);
+    const described = table?.describe(key, 1);
+    const lane = described?.lanes[0];
+    if (described === undefined || lane === undefined) return;
+    const place = { ...lane, topic: lane.redriven ? described.deadTopic : TOPIC };
+    group.at(place).isSkipped = true;
+    table?.skip(key, place).catch(failure);
   }
 
   #remove(): void {

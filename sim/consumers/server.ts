@@ -63,6 +63,8 @@ export class Server {
     this.consumers = new Consumers({
       topics,
       deleteBefore: (offset) => this.#deleteBefore(offset),
+      changeTopic: (change) => this.#createTopic(change),
+      mayProduce: () => true,
       onLeaderChange: onChange,
       isKafkaGroup: () => Promise.resolve(false),
       clock,
@@ -182,6 +184,7 @@ export class Server {
     const used: Partial<Topics> = {
       named,
       withId,
+      listed: { all: [] } as unknown as Topics["listed"],
       countRecords: ({ topicId, partition }, from, to = Infinity) => {
         const view = this.#topics.get(withId(topicId)?.name ?? "")?.views[partition];
         return Math.max(0, Math.min(to, view?.highWatermark ?? 0) - from);
@@ -195,6 +198,15 @@ export class Server {
       },
     };
     return used as Topics;
+  }
+
+  /** As an entry without records. The topics here have no retention, so no other change is asked for. */
+  #createTopic({ name: topic }: { readonly name: string }): Promise<void> {
+    const to = { topic, partition: 0, create: true };
+    const entry = [{ to, batch: new Uint8Array(0), expectedOffset: Number.MAX_SAFE_INTEGER }];
+    return this.#append(entry).catch((caught: unknown) => {
+      if (failure(caught).code !== "OFFSET_MISMATCH") throw caught;
+    });
   }
 
   #append(entry: readonly TargetedBatch[]): Promise<void> {

@@ -1,4 +1,4 @@
-import { ProglogError } from "../../src/base/index.ts";
+import { isEmptiedBatch, ProglogError } from "../../src/base/index.ts";
 import type { Clock } from "../../src/base/index.ts";
 import type { ConsumersOptions } from "../../src/consumers/index.ts";
 import { batchAt, type Partition } from "./log.ts";
@@ -60,8 +60,10 @@ export class PartitionView implements Reader {
     throw new Error("no simulated group begins at a time");
   }
 
-  isErased(): boolean {
-    throw new Error("simulated erasures remove whole batches, so no record is without content");
+  /** Simulated erasures empty whole batches. */
+  isErased(offset: number): boolean {
+    const batch = this.#committed.batches[batchAt(this.#committed, offset)];
+    return batch !== undefined && isEmptiedBatch(batch);
   }
 
   onCommit(listener: () => void): () => void {

@@ -4,8 +4,8 @@ import {
   silentCallObserver,
   silentObserver,
 } from "../../src/base/index.ts";
-import { GroupService, type Coordinator } from "../../src/coordinator/index.ts";
-import { decodeAssignment, KafkaServer } from "../../src/kafka/index.ts";
+import { Coordinator } from "../../src/coordinator/index.ts";
+import { KafkaServer } from "../../src/kafka/index.ts";
 import { Room } from "../../src/kafka/request-memory.ts";
 import { ClusterLog, type Replica } from "../../src/replica/index.ts";
 import { Meter } from "../../src/service/memory/meter.ts";
@@ -56,17 +56,16 @@ export class Broker implements Companion {
         replica.removeBefore({ topic: GROUPS_TOPIC, partition: 0 }, offset),
     } as never;
     const consumers = { table: { names: [], topicsOf: () => [] } } as never;
-    const coordinator = new GroupService({
+    const coordinator = new Coordinator({
       topics,
       transactions: topics.transactions,
       consumers,
       control,
       onLeaderChange: (listener) => replica.onChange(listener),
       initialDelayMs: 0,
-      decodeAssignment,
       clock,
       observer,
-    }).start();
+    });
     const server = new KafkaServer({
       topics,
       transactions: topics.transactions,

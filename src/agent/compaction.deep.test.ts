@@ -5,7 +5,7 @@ import type { TestContext } from "node:test";
 import { asSnappy, compressed, packed, withCount } from "../../test/support/compressed.ts";
 import { COMPACT_AT_ONCE } from "../replica/testing/compacted.ts";
 import { hearing } from "../../test/support/heard.ts";
-import { startServer } from "../../test/support/server.ts";
+import { runCli, startServer } from "../../test/support/server.ts";
 import { BATCH_CODEC, BATCH_OVERHEAD_BYTES, batchCodec, encodeBatch } from "../base/index.ts";
 import type { RecordInput } from "../base/index.ts";
 import { openBatch } from "../compression/index.ts";
@@ -95,4 +95,35 @@ test("a record above the size of a batch is copied if gzip makes it fit, and els
   const { fields } = await heard.told("compaction.stopped");
   assert.equal(fields["code"], "BATCH_TOO_LARGE");
   assert.deepEqual((await copy()).offsets, [1]);
+});
+
+test("small changes do not copy a large topic again, and the topic is shown as behind", async (t) => {
+  const heard = hearing();
+  const settings = { compactionInterval: 10, compactionBytesPerSecond: 0 };
+  const agent = await startServer(t, settings, { observer: heard.observer });
+  const { replica, rpcAddress } = agent;
+  const append = async (...keys: string[]): Promise<void> => {
+    const records = keys.map((key) => record(key, randomBytes(500_000)));
+    await replica.appendBatch(encodeBatch(records, { nowMs: 1 }), { to: TO });
+  };
+  const compactedTo = (offset: number) =>
+    heard.told("compaction.finished", (fields) => fields["end_offset"] === offset);
+  const cli = (...words: string[]) => runCli([...words, "--address", rpcAddress]);
+  await replica.changeTopic({ kind: "create", name: TO.topic });
+  await append("a", "a", "b");
+  await append("c", "d");
+  await replica.changeTopic({ kind: "set", name: TO.topic, settings: COMPACT_AT_ONCE });
+  await compactedTo(5);
+
+  await replica.appendBatch(plain("a"), { to: TO });
+  await heard.told("compaction.deferred", (fields) => fields["topic"] === TO.topic);
+  await replica.compaction.look();
+  assert.equal(replica.recordsAt(TO)?.ownLowestOffset, 5);
+  assert.match((await cli("topic", "describe", TO.topic)).stdout, /behind max.compaction.lag.ms/);
+  assert.match((await cli("cluster", "status")).stderr, /A topic is behind/);
+
+  await append("b", "c");
+  await compactedTo(8);
+  await replica.compaction.look();
+  assert.doesNotMatch((await cli("cluster", "status")).stderr, /behind/);
 });

@@ -21,5 +21,6 @@ export function compactionOptionsOf(config: AgentConfig): CompactionOptions {
     bytesPerSecond: config.compactionBytesPerSecond,
     keyTableBytesMax: config.compactionKeyTableBytes,
   };
-  return { limits, codecs: CODECS, memory: processMeter() };
+  const extraBytesPerHour = config.compactionExtraBytesPerHour;
+  return { limits, extraBytesPerHour, codecs: CODECS, memory: processMeter() };
 }

@@ -10,11 +10,18 @@ import type { ReplicaOptions } from "../replica/index.ts";
 import { defaultNodeName } from "./config/settings.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import type { AgentPorts } from "./dependencies.ts";
+import * as limits from "./limits.ts";
 
 export type DataLogSettings = Pick<
   AgentConfig,
   "dataDir" | "nodeName" | "clusterName" | "fsync" | "segmentBytes" | "scrubBytesPerSecond"
 >;
+
+/** For a command that opens a directory without the settings of its server. */
+export function offlineSettings(dataDir: string): DataLogSettings {
+  const sizes = { segmentBytes: limits.segmentBytesMax, scrubBytesPerSecond: 0 };
+  return { dataDir, nodeName: "", clusterName: "", fsync: "always", ...sizes };
+}
 
 export interface DataLogOptions {
   readonly observer?: Observer | undefined;

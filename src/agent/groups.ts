@@ -2,9 +2,10 @@
 import { CONSUMERS_TOPIC, systemClock } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { Consumers } from "../consumers/index.ts";
-import { GroupService } from "../coordinator/index.ts";
+import { Coordinator, GroupService } from "../coordinator/index.ts";
+import { GroupAdmin, GroupMetrics } from "../group-admin/index.ts";
 import { decodeAssignment } from "../kafka/index.ts";
-import type { Topics, Transactions, WorkControl } from "../service/index.ts";
+import type { Gate, Topics, Transactions, WorkControl } from "../service/index.ts";
 import type { Cluster } from "./cluster/cluster.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import { WorkRouter } from "./work/work-router.ts";
@@ -13,10 +14,9 @@ export interface AgentGroups {
   readonly groups: GroupService;
   /** Answers the workers of this server, whichever server leads. */
   readonly work: WorkControl;
-  /** See `TotalRetentionOptions.rewriteGroups`. */
-  readonly rewrite: (topic: string) => Promise<boolean>;
+  readonly updateMetrics: () => Promise<void>;
   /** Call it after the ports are drained, so that the last results of workers are committed. */
-  readonly close: () => Promise<void>;
+  readonly close: () => void;
 }
 
 export function startGroups(
@@ -24,6 +24,7 @@ export function startGroups(
   cluster: Cluster,
   topics: Topics & { readonly transactions: Transactions },
   observer: Observer,
+  gate: Gate | undefined,
 ): AgentGroups {
   const { replica, links, control, appendDrain } = cluster;
   const clock = systemClock;
@@ -32,23 +33,36 @@ export function startGroups(
     topics,
     deleteBefore: (offset) =>
       replica.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+    changeTopic: (change) => replica.changeTopic({ isOfServer: true, ...change }),
+    mayProduce: (subject, topic) => gate?.mayProduce(subject, topic) ?? true,
     onLeaderChange,
     isKafkaGroup: (name) => groups.isKafkaGroup(name),
     clock,
     observer,
   });
-  const groups: GroupService = new GroupService({
-    topics,
-    transactions: topics.transactions,
+  const { transactions } = topics;
+  const initialDelayMs = config.kafkaGroupDelay;
+  const groups: GroupService = new GroupService(
+    () =>
+      new Coordinator({
+        topics,
+        transactions,
+        consumers,
+        control,
+        onLeaderChange,
+        initialDelayMs,
+        clock,
+        observer,
+      }),
+  );
+  const admin = new GroupAdmin({ topics, consumers, kafka: groups, decodeAssignment });
+  cluster.manageGroups({
+    admin,
     consumers,
-    control,
-    onLeaderChange,
-    initialDelayMs: config.kafkaGroupDelay,
-    decodeAssignment,
-    clock,
-    observer,
+    rewrite: (topic) => (topic === CONSUMERS_TOPIC ? consumers.rewrite() : groups.rewrite()),
   });
-  cluster.manageGroups(groups.admin);
+  const table = () => groups.running?.table;
+  const metrics = new GroupMetrics({ topics, consumers, table, decodeAssignment, observer });
   const work = new WorkRouter({
     replica,
     topics,
@@ -57,15 +71,18 @@ export function startGroups(
     appendDrain,
     olderServers: (level) => links.below(level),
     clock,
+    observer,
   });
   return {
     groups,
     work,
-    rewrite: (topic) => (topic === CONSUMERS_TOPIC ? consumers.rewrite() : groups.rewrite()),
+    updateMetrics: () => {
+      groups.running?.updateUsage();
+      return metrics.update();
+    },
     close: () => {
       work.close();
       consumers.close();
-      return Promise.resolve();
     },
   };
 }

@@ -1,7 +1,7 @@
 /**
  * # agent: assembles a server from its parts
  *
- * `startAgent` starts the parts of a server in order: data directory, log, replica, services, listeners. `close` stops
+ * `startAgent` starts the parts of a server in order: monitoring, storage, cluster, services, listeners, gossip. `close` stops
  * them in reverse. No other folder knows all parts. The settings are in one table (`config/settings.ts`), from which flags,
  * variables and the keys of a file follow.
  *
@@ -28,7 +28,7 @@
  * Signals, exit codes and messages for people belong to the command line (`cli/`).
  */
 export { letHeapGrow } from "../log/index.ts";
-export { type Agent, type AgentOptions, startAgent } from "./agent.ts";
+export { type Agent, startAgent } from "./agent.ts";
 export {
   restoreDataDirectory,
   type RestoreDirectoryOptions,
@@ -45,6 +45,7 @@ export {
   startReplica,
 } from "./data-log.ts";
 export type { KafkaListener } from "./listeners.ts";
+export type { AgentOptions } from "./parts.ts";
 export {
   type AgentConfig,
   keyOf,

@@ -27,6 +27,10 @@ export const readinessTickMs = 250;
 /** The voters to which a stopping leader tries to transfer leadership, and the timeout for each. */
 export const transferAttemptsMax = 2;
 export const transferTimeoutMs = 750;
+/** How long the transfer of an operator tries again. Below `controlTimeoutMs`, because a follower may forward it. */
+export const transferMsMax = 8_000;
+/** The interval at which it checks for a voter that can take over, while there is none. */
+export const transferPauseMs = 100;
 
 /** Connections on the health port. Kubelets and metrics collectors are few. */
 export const healthConnectionsMax = 256;
@@ -38,6 +42,9 @@ export const leaveTimeoutMs = 5_000;
 
 /** Attempts to find the leader for an operator's command if the leader changes meanwhile. */
 export const controlAttemptsMax = 3;
+/** Commands that a follower has at the leader, and those that wait. The leader continues one that has timed out, and accepts 64. */
+export const forwardedCommandsMax = 32;
+export const forwardedCommandsWaitingMax = 1_024;
 /** The time that a removed server waits to learn of its removal from the peers it contacts. */
 export const ownRemovalToldMsMax = 3_000;
 /** The time that the leader waits for a server to confirm its departure before removing it. */
@@ -48,7 +55,7 @@ export const appendDrainMsMax = 10_000;
 /** The least `retention-total-bytes`, in segments. Whole ones are deleted, so a quarter of the records can go at once. */
 export const retentionTotalSegmentsMin = 4;
 
-/** Calls of workers that a follower has at the leader, which accepts 64 calls of all kinds. */
+/** Calls of workers that a follower has at the leader, which accepts 64. */
 export const forwardedWorkCallsMax = 32;
 /** A longer request counts as several calls, and a longer answer is fetched in pieces. */
 export const forwardedWorkCallBytes: number = 128 * 1024;
@@ -71,6 +78,8 @@ export const archiveIntervalMsMax = 3_600_000;
 /** The time that a stopping leader waits for its uploads: before it hands over, and at its end. */
 export const archiveHandOverMsMax = 1_000;
 export const archiveFlushMsMax = 10_000;
+/** The time that a start with `archive-restore` waits to learn whether it has lost its archive. */
+export const archiveAdmissionMsMax = 5_000;
 
 /** How long the status of a follower waits for that of the leader, and how old that may be. */
 export const leaderStatusWaitMs = 200;
@@ -82,6 +91,11 @@ export const statusGroupsWaitMs = 100;
 /** Warnings about slow and rejected appends cover this time, in steps of this interval. */
 export const statusWindowMs = 300_000;
 export const statusSampleIntervalMs = 30_000;
+/** What a limit has dropped stays in the status for longer, because its client may notice it late. */
+export const statusDropsWindowMs = 3_600_000;
+/** `limit.reached` is logged once in this time for a limit and a subject, and for so many subjects. */
+export const limitLogIntervalMs = 60_000;
+export const limitSubjectsLoggedMax = 20;
 /** From these values on, the status has a warning. Most are those of `deploy/prometheus-rules.yaml`. */
 export const memberSilentMs = 2_000;
 export const memberBehindEntries = 10_000;

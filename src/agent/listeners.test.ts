@@ -116,7 +116,7 @@ describe("the health port", () => {
     assert.ok(listener !== undefined);
     try {
       const [host = "", port = ""] = listener.address.split(":");
-      const get = "GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n";
+      const get = "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n";
       const patient = dial(Number(port), host);
       patient.write(get.repeat(9));
       await readUntil(patient, "asked 9");

@@ -17,11 +17,12 @@ import type {
   Tails,
   Transactions,
 } from "../service/index.ts";
-import { http1Protocol, http2Protocol, Mux } from "../transport/index.ts";
+import { http1Protocol, http2Protocol, Mux, processSlots } from "../transport/index.ts";
 import type { Protocol } from "../transport/index.ts";
 import { explainTakenAddress } from "./config/settings.ts";
 import type { AgentConfig, SettingName } from "./config/settings.ts";
 import { isLoopback, parseAddress } from "./config/values.ts";
+import { ConnectionShares } from "./connection-shares.ts";
 import * as limits from "./limits.ts";
 import type { Security } from "./security.ts";
 
@@ -77,6 +78,7 @@ export class Listeners {
   readonly #groups: GroupService;
   readonly #security: Security;
   readonly #peers: Protocol;
+  readonly #shares: ConnectionShares;
   #draining: Promise<unknown> | undefined;
   #mux: Mux | undefined;
   #httpMux: Mux | undefined;
@@ -97,6 +99,8 @@ export class Listeners {
     this.#security = options.security;
     this.#peers = options.peers;
     this.#groups = options.groups;
+    const connectionsMax = Math.min(processSlots().max, limits.connectionsMax);
+    this.#shares = new ConnectionShares(connectionsMax, options.observer);
     const { tails, name, observer, calls, control, work } = options;
     const { gate } = options.security;
     const external: ExternalPort = {
@@ -121,6 +125,7 @@ export class Listeners {
       calls,
       gate,
       control,
+      status: options.status,
       backups: options.backups,
       work,
       external,
@@ -138,6 +143,7 @@ export class Listeners {
       gate,
       authentication: options.security.kafkaLogin,
       observer,
+      admit: (socket, subject) => this.#shares.admit(socket, subject),
       calls: calls ?? silentCallObserver,
     });
   }
@@ -187,10 +193,12 @@ export class Listeners {
   /** Opens the ports. Rejects with `ADDRESS_IN_USE`, or `CONFIGURATION` if an address cannot be used. */
   async open(): Promise<void> {
     const { rpcPort, httpPort, externalPort } = this.#config;
-    const http = http1Protocol(this.#gateway.server);
-    const grpc = http2Protocol(
-      (socket) => this.#grpc.accept(socket),
-      () => this.#grpc.closeUnused(),
+    const http = this.#shared(http1Protocol(this.#gateway.server));
+    const grpc = this.#shared(
+      http2Protocol(
+        (socket) => this.#grpc.accept(socket),
+        () => this.#grpc.closeUnused(),
+      ),
     );
     this.#mux = await this.#listen("rpcPort", rpcPort, [this.#peers, grpc, http]);
     this.#rpcAddress = this.#addressOf(this.#mux.address);
@@ -205,6 +213,17 @@ export class Listeners {
     }
     await this.#openKafka();
     this.#security.onRenewal(() => this.#renew());
+  }
+
+  /** The protocol, for connections within the share of their subject. */
+  #shared(protocol: Protocol): Protocol {
+    const { gate } = this.#security;
+    if (gate === undefined) return protocol;
+    const accept: Protocol["accept"] = (socket) => {
+      if (this.#shares.admit(socket, gate.callerOf(socket).subject)) protocol.accept(socket);
+      else socket.destroy();
+    };
+    return { ...protocol, accept };
   }
 
   async #openKafka(): Promise<void> {
@@ -304,6 +323,8 @@ function kafkaTopicSettings(config: AgentConfig): TopicSettings {
   return settings;
 }
 
+type HostCheck = (host: string) => boolean;
+
 /**
  * The port for health checks and metrics, without TLS. It opens before the log, whose recovery can take minutes, and
  * closes last, because a server that does not answer health checks could be restarted meanwhile.
@@ -312,8 +333,11 @@ export class HealthListener {
   readonly #server: HealthServer;
   readonly #mux: Mux;
   readonly address: string;
+  /** A request is answered if one of these accepts its host. */
+  readonly #hostChecks: HostCheck[];
 
-  private constructor(server: HealthServer, mux: Mux, host: string) {
+  private constructor(server: HealthServer, mux: Mux, host: string, hostChecks: HostCheck[]) {
+    this.#hostChecks = hostChecks;
     this.#server = server;
     this.#mux = mux;
     this.address = formatAddress(host, mux.address.port);
@@ -321,12 +345,17 @@ export class HealthListener {
 
   /** Undefined if no health port is configured. Rejects like `Mux.listen`. */
   static async open(
-    { healthPort, bindAddr }: AgentConfig,
+    config: AgentConfig,
     options: HealthServerOptions & { readonly observer: Observer },
   ): Promise<HealthListener | undefined> {
+    const { healthPort, bindAddr } = config;
     if (healthPort === 0) return undefined;
     const host = parseAddress(bindAddr)?.host ?? "";
-    const server = new HealthServer(options);
+    // No certificate protects this port against DNS rebinding, also if the others have one.
+    const hostChecks = [acceptedHosts({ ...config, serverTlsCertFile: "" })];
+    const allowedHosts = (name: string): boolean => hostChecks.some((accepts) => accepts(name));
+    const origins = { allowedOrigins: config.httpAllowOrigin, allowedHosts };
+    const server = new HealthServer({ ...options, origins });
     // Health checks are never refused for lack of resources: a healthy server would be restarted.
     const protocols = [
       http2Protocol((socket) => server.accept(socket)),
@@ -340,7 +369,12 @@ export class HealthListener {
       observer: options.observer,
     });
     const mux = await explainTakenAddress("healthPort", listening);
-    return new HealthListener(server, mux, host);
+    return new HealthListener(server, mux, host, hostChecks);
+  }
+
+  /** From now on, requests may also have a name of the server's certificate as their host. */
+  acceptNamesOf(certificate: Pick<Security, "certifies">): void {
+    this.#hostChecks.push((name) => certificate.certifies(name));
   }
 
   setStarted(): void {
@@ -396,7 +430,7 @@ type HostSettings = Pick<
  *   in the public DNS.
  * - On loopback, only configured names are accepted, because a name of the local network (mDNS) could resolve there too.
  */
-export function acceptedHosts(config: HostSettings): (host: string) => boolean {
+export function acceptedHosts(config: HostSettings): HostCheck {
   if (config.httpAllowHost.includes("*") || config.httpAllowOrigin.includes("*")) return () => true;
   const isOwn = ownHosts(config);
   return isOnLoopback(config) ? isOwn : (host) => isOwn(host) || isPrivate(host);
@@ -406,7 +440,7 @@ export function acceptedHosts(config: HostSettings): (host: string) => boolean {
  * Those of them that certainly mean this server, so that a page with such a host in its origin may change data. A
  * wildcard, or a private name that any machine of the network can claim, is not enough for that.
  */
-export function ownHosts(config: HostSettings): (host: string) => boolean {
+export function ownHosts(config: HostSettings): HostCheck {
   if (config.serverTlsCertFile !== "") return () => true;
   const { bindAddr, advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr } = config;
   const addresses = [bindAddr, advertiseRpcAddr, advertiseHttpAddr, advertiseExternalAddr];

@@ -23,7 +23,8 @@ import { startServer } from "../../test/support/server.ts";
 import { connect } from "../client/index.ts";
 import { DEFINITIONS } from "../telemetry/index.ts";
 import { startAgent } from "./agent.ts";
-import type { Agent, AgentOptions } from "./agent.ts";
+import type { Agent } from "./agent.ts";
+import type { AgentOptions } from "./parts.ts";
 import type { AgentConfig } from "./config/settings.ts";
 
 type Line = Readonly<Record<string, unknown>>;

@@ -1,10 +1,11 @@
-import { silentObserver, systemClock } from "../base/index.ts";
+import { expectLimits, silentObserver, systemClock } from "../base/index.ts";
 import type { CallObserver, Clock, Observer, Span } from "../base/index.ts";
 import { startTelemetry } from "../telemetry/index.ts";
 import type { LineSink, Telemetry, TelemetryOptions } from "../telemetry/index.ts";
 import { LOOPBACK_INCOMPLETE } from "../transport/index.ts";
 import type { AgentConfig } from "./config/settings.ts";
 import * as limits from "./limits.ts";
+import { LimitLog } from "./report/limit-log.ts";
 
 /** Options for logs, metrics and traces that are not settings. */
 export interface ObservationOptions extends Pick<TelemetryOptions, "spanExporters" | "env"> {
@@ -25,12 +26,21 @@ const WITHOUT_LOGS: Observer = {
   },
 };
 
+export interface Observation extends Telemetry {
+  readonly limitLog: LimitLog;
+  /** Resolves with the content of `/metrics`; undefined without metrics. */
+  readonly metrics: (() => Promise<string>) | undefined;
+  /** Like `onCollect`, for gauges whose update takes several turns of the event loop. Only `metrics` waits for them. */
+  onScrape(update: () => Promise<void>): void;
+}
+
 /** Starts logs, metrics and traces as the settings say. */
 export function startObservation(
   config: AgentConfig,
   instance: string,
   options: ObservationOptions,
-): Telemetry {
+  clock: Clock = systemClock,
+): Observation {
   const { logs, version = "", spanExporters, env } = options;
   const also = options.observer ?? (logs === undefined ? WITHOUT_LOGS : undefined);
   const telemetry = startTelemetry({
@@ -46,8 +56,20 @@ export function startObservation(
     spanExporters,
     env,
   });
-  if (also === undefined) return telemetry;
-  return { ...telemetry, observer: both(telemetry.observer, also) };
+  const all = also === undefined ? telemetry.observer : both(telemetry.observer, also);
+  expectLimits(telemetry.observer);
+  const limitLog = new LimitLog(clock);
+  const log = limitLog.before((level, event, fields) => all.log(level, event, fields));
+  const { render } = telemetry;
+  const updates: (() => Promise<void>)[] = [];
+  const metrics =
+    render &&
+    (async (): Promise<string> => {
+      for (const update of updates) await update();
+      return render();
+    });
+  const onScrape = (update: () => Promise<void>): void => void updates.push(update);
+  return { ...telemetry, observer: { ...all, log }, limitLog, metrics, onScrape };
 }
 
 /** With `auto`: text on a terminal, JSON elsewhere. */

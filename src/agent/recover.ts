@@ -1,8 +1,7 @@
 import { ProglogError, systemClock } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { recoverAlone } from "../replica/index.ts";
-import { openDataLog } from "./data-log.ts";
-import * as limits from "./limits.ts";
+import { offlineSettings, openDataLog } from "./data-log.ts";
 
 /** The result of `recoverDataLog`. */
 export interface RecoveredLog {
@@ -21,11 +20,9 @@ export interface RecoveredLog {
  * open, `CONFIGURATION` if it has no log, and the errors of `openDataLog`.
  */
 export async function recoverDataLog(dataDir: string, observer?: Observer): Promise<RecoveredLog> {
-  const settings = { dataDir, nodeName: "", clusterName: "", fsync: "always" } as const;
-  const sizes = { segmentBytes: limits.segmentBytesMax, scrubBytesPerSecond: 0 };
   // With `hasOthers`, lost data is marked as damaged instead of being an error.
   const options = { mustExist: true, hasOthers: true, offline: true, salvages: true, observer };
-  await using data = await openDataLog({ ...settings, ...sizes }, options);
+  await using data = await openDataLog(offlineSettings(dataDir), options);
   const { directory, log } = data;
   const { name, replicaId } = directory.meta;
   if (directory.meta.clusterId === "") {

@@ -1,3 +1,4 @@
+import { isIP } from "node:net";
 import type { Duplex } from "node:stream";
 import type { SecureContextOptions } from "node:tls";
 import {
@@ -73,7 +74,7 @@ export class Security implements Disposable {
     this.#peerContext = this.#readPeerContext();
     this.#authorizer = new Authorizer({ rules: () => this.#rules, policy: files.policy });
     const hasOthers = config.startJoinAddrs.length > 0;
-    this.kafkaLogin = files.users && authenticationBy(files.users, this.#authorizer);
+    this.kafkaLogin = files.users && authenticationBy(files.users, this.#authorizer, observer);
     this.#warnIfNotAccepted(options, hasOthers);
     this.onRenewal(() => {
       this.#rules = this.#readRules();
@@ -113,6 +114,15 @@ export class Security implements Disposable {
       closeAll(files);
       throw namingSetting(config, error);
     }
+  }
+
+  /** Whether the certificate for clients has a host among its DNS names or addresses. */
+  certifies(host: string): boolean {
+    const certificate = this.#files.server?.value.certificate;
+    const address = host.replace(/^\[(.*)\]$/, "$1");
+    if (isIP(address) !== 0) return certificate?.checkIP(address) !== undefined;
+    // OpenSSL takes a name with a leading dot as a pattern, and Node throws for some other characters.
+    return /^\w[\w.-]*$/.test(host) && certificate?.checkHost(host) !== undefined;
   }
 
   /** For listeners; undefined without TLS. */
@@ -260,8 +270,12 @@ function openUsers(config: AgentConfig, options: SecurityOptions): Promise<Reloa
   });
 }
 
-function authenticationBy(users: Reloaded<Users>, authorizer: Authorizer): Authentication {
-  const passwords = new Passwords(users);
+function authenticationBy(
+  users: Reloaded<Users>,
+  authorizer: Authorizer,
+  observer: Observer,
+): Authentication {
+  const passwords = new Passwords(users, observer);
   return {
     certified: (socket) => {
       const caller = authorizer.callerOf(socket);

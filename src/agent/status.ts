@@ -73,6 +73,11 @@ export class Status {
     listener(this.#wasReady);
   }
 
+  /** Whether the start was completed. */
+  get hasServed(): boolean {
+    return this.#rpcAddress !== "";
+  }
+
   get readiness(): Readiness {
     const reason = this.#reason ?? this.#clusterReason;
     return reason === undefined ? { ready: true } : { ready: false, reason };

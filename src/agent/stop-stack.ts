@@ -5,11 +5,11 @@ const AWAKE_MS = limits.timerMsMax;
 
 /** The started parts of a server, which stop in reverse order. */
 export class StopStack implements AsyncDisposable {
-  readonly #stops: (() => Promise<void>)[] = [];
+  readonly #stops: (() => Promise<void> | void)[] = [];
   #stopping: Promise<void> | undefined;
 
   /** Registers how to stop a part that has started. */
-  started(stop: () => Promise<void>): void {
+  started(stop: () => Promise<void> | void): void {
     this.#stops.push(stop);
   }
 
@@ -26,7 +26,11 @@ export class StopStack implements AsyncDisposable {
   async #stop(): Promise<void> {
     const failures: unknown[] = [];
     for (const stop of this.#stops.toReversed()) {
-      await stop().catch((failure: unknown) => failures.push(failure));
+      try {
+        await stop();
+      } catch (failure) {
+        failures.push(failure);
+      }
     }
     if (failures.length > 0) throw failures[0];
   }

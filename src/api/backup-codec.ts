@@ -1,6 +1,6 @@
 /** The messages of `cluster.v1.Backups`. */
-import { ProglogError } from "../base/index.ts";
-import { decode, encode, safe } from "./messages.ts";
+import { invalid } from "../base/index.ts";
+import { decode, encode } from "./messages.ts";
 import { lengthDelimitedSize, ProtoWriter } from "./protobuf.ts";
 import * as wire from "./schemas.ts";
 
@@ -39,11 +39,9 @@ export function encodeBackupRequest(request: BackupRequest): Buffer {
     case "barrier":
       return encode(schema, { request: { case: "barrier", value: true } });
     case "cursor":
-      return encode(schema, { request: { case: "cursorAt", value: BigInt(request.index) } });
-    case "pack": {
-      const value = { fromIndex: BigInt(request.fromIndex), lastIndex: BigInt(request.lastIndex) };
-      return encode(schema, { request: { case: "pack", value } });
-    }
+      return encode(schema, { request: { case: "cursorAt", value: request.index } });
+    case "pack":
+      return encode(schema, { request: { case: "pack", value: request } });
   }
 }
 
@@ -53,31 +51,21 @@ export function decodeBackupRequest(bytes: Uint8Array): BackupRequest {
     case "barrier":
       return { kind: "barrier" };
     case "cursorAt":
-      return { kind: "cursor", index: safe(request.value, "cursor_at") };
+      return { kind: "cursor", index: request.value };
     case "pack":
-      return {
-        kind: "pack",
-        fromIndex: safe(request.value.fromIndex, "from_index"),
-        lastIndex: safe(request.value.lastIndex, "last_index"),
-      };
+      return { kind: "pack", ...request.value };
     case undefined:
-      throw new ProglogError("INVALID_ARGUMENT", "the request needs barrier, cursor_at or pack");
+      throw invalid("the request needs barrier, cursor_at or pack");
   }
 }
 
 export function encodeBackupResponse(response: BackupResponse): Buffer {
   const schema = wire.BackupResponseSchema;
   switch (response.kind) {
-    case "state": {
-      const { clusterId, featureLevel, firstIndex, commitIndex } = response.state;
-      const indexes = { firstIndex: BigInt(firstIndex), commitIndex: BigInt(commitIndex) };
-      const value = { clusterId, featureLevel, ...indexes };
-      return encode(schema, { response: { case: "state", value } });
-    }
+    case "state":
+      return encode(schema, { response: { case: "state", value: response.state } });
     case "cursor": {
-      const { index = 0, offset = 0, term = 0, appendedAt = 0 } = response.cursor ?? {};
-      const position = { index: BigInt(index), offset: BigInt(offset), term: BigInt(term) };
-      const value = { ...position, appendedAtMs: BigInt(appendedAt) };
+      const value = { ...response.cursor, appendedAtMs: response.cursor?.appendedAt };
       return encode(schema, { response: { case: "cursor", value } });
     }
     case "chunk": {
@@ -95,19 +83,11 @@ export function encodeBackupResponse(response: BackupResponse): Buffer {
 export function decodeBackupResponse(bytes: Uint8Array): BackupResponse {
   const { response } = decode(wire.BackupResponseSchema, bytes);
   switch (response.case) {
-    case "state": {
-      const { clusterId, featureLevel } = response.value;
-      const firstIndex = safe(response.value.firstIndex, "first_index");
-      const commitIndex = safe(response.value.commitIndex, "commit_index");
-      return { kind: "state", state: { clusterId, featureLevel, firstIndex, commitIndex } };
-    }
+    case "state":
+      return { kind: "state", state: response.value };
     case "cursor": {
-      const cursor = {
-        index: safe(response.value.index, "index"),
-        offset: safe(response.value.offset, "offset"),
-        term: safe(response.value.term, "term"),
-        appendedAt: safe(response.value.appendedAtMs, "appended_at_ms"),
-      };
+      const { index, offset, term, appendedAtMs } = response.value;
+      const cursor = { index, offset, term, appendedAt: appendedAtMs };
       return { kind: "cursor", cursor: cursor.index === 0 ? undefined : cursor };
     }
     case "chunk":
@@ -115,6 +95,6 @@ export function decodeBackupResponse(bytes: Uint8Array): BackupResponse {
     case "packEnd":
       return { kind: "packEnd" };
     case undefined:
-      throw new ProglogError("INVALID_ARGUMENT", "the response is of an unknown kind");
+      throw invalid("the response is of an unknown kind");
   }
 }

@@ -1,5 +1,5 @@
 /** Codecs of ProduceBatches and ConsumeBatches. The batches are not decoded. */
-import { ProglogError } from "../base/index.ts";
+import { invalid, type ProglogError } from "../base/index.ts";
 import type { AppendAnswer } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import {
@@ -42,7 +42,7 @@ export function decodeProduceBatchRequest(bytes: Uint8Array): ProduceBatchReques
     else if (!readTarget(reader, target)) reader.skip();
   }
   if (batch === undefined) {
-    throw new ProglogError("INVALID_ARGUMENT", "the request has no batch");
+    throw invalid("the request has no batch");
   }
   const { log, partition, create, partitionCount } = target;
   return { batch, log, partition, create, partitionCount, expectedOffset };
@@ -94,16 +94,14 @@ export function splitProduceBatchRequest(message: Buffer): Buffer[] | undefined 
   do {
     if (!isAtSeveral()) throw misplacedSeveral();
     if (requests.push(reader.bytes() as Buffer) > limits.severalBatchesMax) {
-      const text = `a message has more than ${limits.severalBatchesMax} requests`;
-      throw new ProglogError("INVALID_ARGUMENT", text);
+      throw invalid(`a message has more than ${limits.severalBatchesMax} requests`);
     }
   } while (reader.next());
   return requests;
 }
 
 function misplacedSeveral(): ProglogError {
-  const text = '"several" must be the only field of a whole message of ProduceBatches';
-  return new ProglogError("INVALID_ARGUMENT", text);
+  return invalid('"several" must be the only field of a whole message of ProduceBatches');
 }
 
 /** The same response with `accepts_several`. */

@@ -2,7 +2,13 @@ import { Metadata } from "@grpc/grpc-js";
 import { outOfRangeMessage, ProglogError } from "../base/index.ts";
 import type { ErrorDetails } from "../base/index.ts";
 import * as limits from "./limits.ts";
-import { lengthDelimitedSize, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
+import {
+  encodeFields,
+  lengthDelimitedSize,
+  ProtoReader,
+  ProtoWriter,
+  varintFieldSize,
+} from "./protobuf.ts";
 import { codeOfGrpcStatus, isErrorCode, WIRE_STATUS } from "./status.ts";
 
 /**
@@ -130,14 +136,6 @@ function encodeErrorInfo(error: ProglogError): Buffer {
 /** google.protobuf.Any {type_url = 1, value = 2}. */
 function encodeAny(typeUrl: string, value: Uint8Array): Buffer {
   return encodeFields([1, Buffer.from(typeUrl)], [2, value]);
-}
-
-function encodeFields(...fields: (readonly [number, Uint8Array])[]): Buffer {
-  let size = 0;
-  for (const [field, bytes] of fields) size += lengthDelimitedSize(field, bytes.length);
-  const writer = new ProtoWriter(size);
-  for (const [field, bytes] of fields) writer.bytesField(field, bytes);
-  return writer.finish();
 }
 
 interface ErrorInfo {

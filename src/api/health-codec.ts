@@ -3,7 +3,7 @@
  * parses a `.proto` file when it loads, which would be a sixth of the start of a server.
  */
 import type { MethodDefinition } from "@grpc/grpc-js";
-import { lengthDelimitedSize, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
+import { encodeFields, ProtoReader, ProtoWriter, varintFieldSize } from "./protobuf.ts";
 
 const STATUS_NUMBERS = { SERVING: 1, NOT_SERVING: 2, SERVICE_UNKNOWN: 3 } as const;
 
@@ -38,20 +38,11 @@ export function decodeIsServing(bytes: Uint8Array): boolean {
   return Buffer.compare(bytes, encodeStatus("SERVING")) === 0;
 }
 
-function encodeBytes(field: number, bytes: Uint8Array): Buffer {
-  const writer = new ProtoWriter(lengthDelimitedSize(field, bytes.length));
-  writer.open(field, bytes.length);
-  writer.raw(bytes);
-  return writer.finish();
-}
-
 function encodeList(statuses: ReadonlyMap<string, HealthStatus>): Buffer {
-  const entries = [...statuses].map(([service, status]) => {
-    const key = encodeBytes(FIELD, Buffer.from(service));
-    const value = encodeBytes(MAP_VALUE_FIELD, encodeStatus(status));
-    return encodeBytes(FIELD, Buffer.concat([key, value]));
-  });
-  return Buffer.concat(entries);
+  const entries = [...statuses].map(([service, status]) =>
+    encodeFields([FIELD, Buffer.from(service)], [MAP_VALUE_FIELD, encodeStatus(status)]),
+  );
+  return encodeFields(...entries.map((entry) => [FIELD, entry] as const));
 }
 
 type HealthMethod<Response> = Omit<

@@ -23,17 +23,16 @@
 export { decodeBase64, encodeBase64 } from "./base64.ts";
 export * from "./backup-codec.ts";
 export * from "./batch-codec.ts";
+export { defaultRetentionOf } from "./default-retention.ts";
 export { recordToJsonPieces } from "./record-json-pieces.ts";
 export * from "./log-info-codec.ts";
 export * from "./consume-codec.ts";
-export type * from "./consumer-group-codec.ts";
-export * from "./control-codec.ts";
-export type * from "./transaction-codec.ts";
 export * from "./error-details.ts";
 export * from "./produce-groups-codec.ts";
 export * from "./health-codec.ts";
 export * from "./json.ts";
 export * from "./methods.ts";
+export { bytesOf, CONTROL_METHODS, wordOf } from "./plain.ts";
 export * from "./produce-codec.ts";
 export {
   readHeaderKey,

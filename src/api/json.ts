@@ -1,5 +1,5 @@
 import { isUtf8 } from "node:buffer";
-import { isError, nearest, ProglogError } from "../base/index.ts";
+import { errorText, invalid, nearest, ProglogError } from "../base/index.ts";
 import * as limits from "./limits.ts";
 
 const QUOTE = 0x22;
@@ -36,7 +36,7 @@ export function parseChecked(bytes: Buffer, name: string): unknown {
   try {
     return JSON.parse(bytes.toString());
   } catch (cause) {
-    const reason = isError(cause) ? cause.message : String(cause);
+    const reason = errorText(cause);
     throw new ProglogError("INVALID_ARGUMENT", `${name} is not JSON: ${reason}`, { cause });
   }
 }
@@ -183,10 +183,6 @@ function isDigit(byte: number): boolean {
 /** The characters of a number besides digits: sign, point, exponent. */
 function isNumberPart(byte: number): boolean {
   return byte === 0x2e || byte === 0x2b || byte === MINUS || (byte | 0x20) === 0x65;
-}
-
-export function invalid(sentence: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", sentence);
 }
 
 /** The white space of JSON: space, tab, line feed and carriage return (RFC 8259, section 2). */

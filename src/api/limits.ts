@@ -17,3 +17,6 @@ export const errorHeaderCharsMax = 1_536;
 
 /** Bytes of an oversized record that are written as JSON at once. */
 export const jsonPieceBytes: number = 64 * KiB;
+
+/** The time for an erasure, which can read a whole topic, and the archive. */
+export const erasureTimeoutMs: number = 60 * 60_000;

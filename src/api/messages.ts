@@ -1,56 +1,80 @@
-/** Encodes and decodes infrequent messages with the generated code. */
-import type { DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import { ProglogError } from "../base/index.ts";
-import { create, fromBinary, toBinary } from "./schemas.ts";
+/**
+ * Encodes and decodes infrequent messages with the generated code. That has bigints for 64-bit
+ * fields; the values of these functions have numbers.
+ */
+import type { DescField, DescMessage, MessageInitShape, MessageShape } from "@bufbuild/protobuf";
+import { invalid, ProglogError } from "../base/index.ts";
+import type { Plain } from "../methods/index.ts";
+import { create, fromBinary, ScalarType, toBinary } from "./schemas.ts";
 
-export function encode<T extends DescMessage>(schema: T, message: MessageInitShape<T>): Buffer {
-  const bytes = toBinary(schema, create(schema, message));
+type WithNumbers<T> = T extends bigint
+  ? number
+  : T extends Uint8Array | string | number | boolean | undefined
+    ? T
+    : { [K in keyof T as Exclude<K, "$typeName" | "$unknown">]: FieldWithNumbers<T[K]> };
+
+type FieldWithNumbers<T> = [T] extends [undefined]
+  ? T
+  : T extends (infer Item)[]
+    ? WithNumbers<Item>[]
+    : WithNumbers<NonNullable<T>>;
+
+type Optional<T> = T extends Uint8Array | string | number | boolean | undefined
+  ? T
+  : { readonly [K in keyof T]?: Optional<T[K]> | undefined };
+
+/** A field that can be absent has no property then. */
+export type Decoded<T extends DescMessage> = WithNumbers<MessageShape<T>>;
+
+/** Any field can be left out. Properties that are no fields of the message are ignored. */
+export type Encodable<T extends DescMessage> = Optional<Decoded<T>>;
+
+export function encode<T extends DescMessage>(schema: T, message: Encodable<T>): Buffer {
+  const fields = converted(schema, message as Plain, (value) => BigInt(value));
+  const bytes = toBinary(schema, create(schema, fields as MessageInitShape<T>));
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
 }
 
-/** Throws `INVALID_ARGUMENT`. */
-export function decode<T extends DescMessage>(schema: T, bytes: Uint8Array): MessageShape<T> {
+/** Throws `INVALID_ARGUMENT`, also for a number that is not a safe integer. */
+export function decode<T extends DescMessage>(schema: T, bytes: Uint8Array): Decoded<T> {
+  let message: Plain;
   try {
-    return fromBinary(schema, bytes, { readUnknownFields: false });
+    message = fromBinary(schema, bytes, { readUnknownFields: false });
   } catch (cause) {
     throw new ProglogError("INVALID_ARGUMENT", "malformed message", { cause });
   }
+  return converted(schema, message, safe) as Decoded<T>;
 }
 
-/** Converts a 64-bit number. Throws `INVALID_ARGUMENT` if it is not a safe integer. */
-export function safe(value: bigint, name: string): number {
+function safe(value: bigint | number, name: string): number {
   const number = Number(value);
   if (Number.isSafeInteger(number)) return number;
-  throw new ProglogError("INVALID_ARGUMENT", `${name} is not a safe integer: ${value.toString()}`);
+  throw invalid(`${name} is not a safe integer: ${value}`);
 }
 
-/** A request with the name of its log. */
-export type Named<T> = T & { readonly log: string };
+type Convert = (value: bigint | number, name: string) => bigint | number;
 
-/** The codecs of a method that is called rarely. */
-interface MethodCodec<Request, Response> {
-  readonly encodeRequest: (request: Named<Request>) => Buffer;
-  readonly decodeRequest: (bytes: Uint8Array) => Named<Request>;
-  readonly encodeResponse: (response: Response) => Buffer;
-  readonly decodeResponse: (bytes: Uint8Array) => Response;
+/** A copy of the message's fields, in which each 64-bit number is converted. */
+function converted(schema: DescMessage, message: Plain, convert: Convert): Plain {
+  const result: Record<string, unknown> = {};
+  for (const member of schema.members) {
+    const { localName } = member;
+    const value = message[localName];
+    if (value === undefined || value === null) continue;
+    if (member.kind === "oneof") {
+      const chosen = value as Plain;
+      const field = member.fields.find((each) => each.localName === chosen.case);
+      result[localName] = { ...chosen, value: field && valueOf(field, chosen.value, convert) };
+    } else if (member.fieldKind === "list") {
+      result[localName] = (value as unknown[]).map((each) => valueOf(member, each, convert));
+    } else result[localName] = valueOf(member, value, convert);
+  }
+  return result;
 }
 
-/**
- * What an operator's method is about: the `cluster`, consumer `groups`, the `records` or the retention
- * of the topic in the field `log`, or a `topic` itself. Except for `records`, `log` names the whole log.
- */
-type MethodScope<Request> =
-  | { readonly scope: "cluster" | "groups" | "records" }
-  | {
-      readonly scope: "topic";
-      readonly topicOf: (request: Request) => string;
-      /** Whether it may be a topic in which the server stores its own state. */
-      readonly allowsInternal: boolean;
-    };
-
-/** A row of the table of the operator's methods. */
-export type MethodRow<Request, Response> = MethodCodec<Request, Response> &
-  MethodScope<Request> & {
-    /** Only changes are logged: monitoring can repeat the other calls often. */
-    readonly changes: boolean;
-  };
+/** Maps are not converted: they all have texts. */
+function valueOf({ message, scalar, name }: DescField, value: unknown, convert: Convert): unknown {
+  if (message !== undefined) return converted(message, value as Plain, convert);
+  const isLong = scalar === ScalarType.UINT64 || scalar === ScalarType.INT64;
+  return isLong ? convert(value as bigint | number, name) : value;
+}

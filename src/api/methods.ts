@@ -1,7 +1,6 @@
 import type { MethodDefinition } from "@grpc/grpc-js";
-import { mapControlMethods } from "./control-codec.ts";
-import type { ControlMethodName } from "./control-codec.ts";
-import type { Cluster } from "./gen/cluster/v1/cluster_pb.ts";
+import { mapMethods } from "../methods/index.ts";
+import type { ControlMethodName } from "../methods/index.ts";
 import {
   file_cluster_v1_cluster,
   file_log_v1_log,
@@ -75,13 +74,10 @@ export const LOG_METHODS: Readonly<Record<LogMethodName, LogMethod>> = Object.fr
   Search: method("Search", false, false),
 });
 
-/** Makes the compiler demand a row of `CONTROL_METHODS` for each method of the proto file. */
-type ProtoMethods = Record<Capitalize<keyof typeof Cluster.method>, LogMethod>;
-
 /** The methods of `cluster.v1.Cluster`. */
 export const CLUSTER_METHODS: Readonly<Record<ControlMethodName, LogMethod>> = Object.freeze(
-  mapControlMethods((name) => method(name, false, false, CLUSTER_SERVICE)),
-) satisfies ProtoMethods;
+  mapMethods((name) => method(name, false, false, CLUSTER_SERVICE)),
+);
 
 /** The method of `cluster.v1.Backups`. */
 export const BACKUP_METHODS: Readonly<Record<"Backup", LogMethod>> = Object.freeze({

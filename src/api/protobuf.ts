@@ -5,7 +5,7 @@
  *
  * Source: https://protobuf.dev/programming-guides/encoding/
  */
-import { assert, ProglogError, putUtf8, utf8Length } from "../base/index.ts";
+import { assert, invalid, ProglogError, putUtf8, utf8Length } from "../base/index.ts";
 
 export const VARINT = 0;
 export const FIXED64 = 1;
@@ -19,7 +19,7 @@ const TWO_TO_28 = 0x10000000;
 const UPPER_BEYOND_SAFE = 0x2000000;
 
 function malformed(what: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", `malformed message: ${what}`);
+  return invalid(`malformed message: ${what}`);
 }
 
 /** The tag of a field: its number and its wire type. */
@@ -84,10 +84,7 @@ export class ProtoReader {
     if (typeof unsigned === "number") return unsigned;
     const value = BigInt.asIntN(64, unsigned);
     if (value < 0n && value >= BigInt(Number.MIN_SAFE_INTEGER)) return Number(value);
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
-      `${name} is not a safe integer: ${value.toString()}`,
-    );
+    throw invalid(`${name} is not a safe integer: ${value.toString()}`);
   }
 
   /** A uint32 or an enum. Higher bits are dropped, as the format requires. */
@@ -331,4 +328,13 @@ export class ProtoWriter {
     }
     this.bytes[this.#at++] = Number(rest);
   }
+}
+
+/** A message whose fields are all bytes, texts or messages. Empty ones are written too. */
+export function encodeFields(...fields: (readonly [number, Uint8Array])[]): Buffer {
+  let size = 0;
+  for (const [field, bytes] of fields) size += lengthDelimitedSize(field, bytes.length);
+  const writer = new ProtoWriter(size);
+  for (const [field, bytes] of fields) writer.bytesField(field, bytes);
+  return writer.finish();
 }

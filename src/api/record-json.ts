@@ -4,14 +4,19 @@
  * again unchanged.
  */
 import { isUtf8 } from "node:buffer";
-import type { DecodedRecord, RecordHeader, RecordInput, TopicPartition } from "../base/index.ts";
+import {
+  type DecodedRecord,
+  invalid,
+  type RecordHeader,
+  type RecordInput,
+  type TopicPartition,
+} from "../base/index.ts";
 import { decodeBase64, encodeBase64 } from "./base64.ts";
 import {
   asObject,
   asWholeNumber,
   describe,
   fieldOf,
-  invalid,
   isJsonSpace,
   isList,
   parseJson,

@@ -1,6 +1,5 @@
 /** Codecs of Search. */
-import type { MessageInitShape, MessageShape } from "@bufbuild/protobuf";
-import { ALL_PARTITIONS, ProglogError, SEARCH_FIELDS, searchQueryOf } from "../base/index.ts";
+import { ALL_PARTITIONS, invalid, SEARCH_FIELDS, searchQueryOf } from "../base/index.ts";
 import type {
   FoundRecord,
   SearchBound,
@@ -9,10 +8,10 @@ import type {
   SearchPage,
   SearchRequest,
 } from "../base/index.ts";
-import { heldBackOfMessage, heldBackToMessage } from "./held-back-codec.ts";
 import * as limits from "./limits.ts";
-import { decode, encode, safe } from "./messages.ts";
-import { create, RecordSchema, SearchRequestSchema, SearchResponseSchema } from "./schemas.ts";
+import { decode, encode } from "./messages.ts";
+import type { Decoded, Encodable } from "./messages.ts";
+import { RecordSchema, SearchRequestSchema, SearchResponseSchema } from "./schemas.ts";
 import type { FoundRecordSchema, SearchRequest_BoundSchema } from "./schemas.ts";
 
 /** By the values of their enums. */
@@ -22,15 +21,11 @@ const CONSISTENCY_LINEARIZABLE = 1;
 const NO_BYTES = new Uint8Array(0);
 
 export function encodeSearchRequest(request: SearchRequest): Buffer {
-  const { log, partition, text, ignoreCase, newestFirst } = request;
+  const { partition } = request;
   return encode(SearchRequestSchema, {
-    log,
-    text,
-    ignoreCase,
-    newestFirst,
+    ...request,
     partition: partition === ALL_PARTITIONS ? 0 : partition,
     allPartitions: partition === ALL_PARTITIONS,
-    topicEpoch: BigInt(request.topicEpoch ?? 0),
     consistency: request.linearizable ? CONSISTENCY_LINEARIZABLE : 0,
     fields: request.fields.map((field) => (SEARCH_FIELDS.indexOf(field) + 1) as 1 | 2 | 3),
     from: encodeBound(request.from),
@@ -65,20 +60,20 @@ export function decodeSearchRequest(bytes: Uint8Array): SearchRequest {
     ...query,
     log,
     partition: allPartitions ? ALL_PARTITIONS : partition,
-    topicEpoch: safe(message.topicEpoch, "topic_epoch") || undefined,
+    topicEpoch: message.topicEpoch || undefined,
     linearizable: consistency === CONSISTENCY_LINEARIZABLE,
   };
 }
 
-function encodeBound(bound: SearchBound): MessageInitShape<typeof SearchRequest_BoundSchema> {
+function encodeBound(bound: SearchBound): Encodable<typeof SearchRequest_BoundSchema> {
   if (typeof bound === "string") return { at: { case: "edge", value: bound === "end" ? 1 : 0 } };
-  if (typeof bound === "number") return { at: { case: "offset", value: BigInt(bound) } };
-  if (bound instanceof Date) return { at: { case: "timestampMs", value: BigInt(bound.getTime()) } };
-  return { at: { case: "offsets", value: { offsets: bound.map(BigInt) } } };
+  if (typeof bound === "number") return { at: { case: "offset", value: bound } };
+  if (bound instanceof Date) return { at: { case: "timestampMs", value: bound.getTime() } };
+  return { at: { case: "offsets", value: { offsets: bound } } };
 }
 
 function decodeBound(
-  bound: MessageShape<typeof SearchRequest_BoundSchema> | undefined,
+  bound: Decoded<typeof SearchRequest_BoundSchema> | undefined,
 ): SearchBound | undefined {
   const at = bound?.at;
   switch (at?.case) {
@@ -88,57 +83,46 @@ function decodeBound(
       // `searchQueryOf` rejects an unknown one.
       return (EDGES as readonly SearchBound[])[at.value] ?? NaN;
     case "offset":
-      return safe(at.value, "offset");
+      return at.value;
     case "timestampMs":
-      return new Date(safe(at.value, "timestamp_ms"));
+      return new Date(at.value);
     case "offsets":
-      return offsetsOf(at.value.offsets);
+      return at.value.offsets;
   }
 }
 
 export function encodeSearchResponse(page: SearchPage): Buffer {
   return encode(SearchResponseSchema, {
+    ...page,
     records: page.records.map(encodeFound),
-    from: page.from.map(BigInt),
-    to: page.to.map(BigInt),
-    end: page.end.map(BigInt),
-    searched: BigInt(page.searched),
-    remaining: BigInt(page.remaining),
-    deleted: BigInt(page.deleted),
-    ...(page.heldBack && { heldBack: heldBackToMessage(page.heldBack) }),
+    heldBack: page.heldBack && { ranges: page.heldBack },
     stoppedBy: LIMITS.indexOf(page.stoppedBy) as 0 | 1 | 2 | 3,
-    topicEpoch: BigInt(page.topicEpoch ?? 0),
   });
 }
 
 export function decodeSearchResponse(bytes: Uint8Array): SearchPage {
-  const page = decode(SearchResponseSchema, bytes);
+  const { heldBack, ...page } = decode(SearchResponseSchema, bytes);
   return {
+    ...page,
     records: page.records.map(decodeFound),
-    from: offsetsOf(page.from),
-    to: offsetsOf(page.to),
-    end: offsetsOf(page.end),
-    searched: safe(page.searched, "searched"),
-    remaining: safe(page.remaining, "remaining"),
-    deleted: safe(page.deleted, "deleted"),
-    ...(page.heldBack && { heldBack: heldBackOfMessage(page.heldBack) }),
+    ...(heldBack && { heldBack: heldBack.ranges }),
     stoppedBy: LIMITS[page.stoppedBy],
-    topicEpoch: safe(page.topicEpoch, "topic_epoch") || undefined,
+    topicEpoch: page.topicEpoch || undefined,
   };
 }
 
-function encodeFound(found: FoundRecord): MessageInitShape<typeof FoundRecordSchema> {
+function encodeFound(found: FoundRecord): Encodable<typeof FoundRecordSchema> {
   const { partition, key, value, headers } = found;
   return {
     partition,
-    sizeBytes: BigInt(found.sizeBytes),
+    sizeBytes: found.sizeBytes,
     cut: found.isCut,
     erased: found.isErased,
     record: {
-      offset: BigInt(found.offset),
-      term: BigInt(found.term),
-      timestampMs: BigInt(found.timestampMs),
-      ...(key === null ? {} : { key }),
+      offset: found.offset,
+      term: found.term,
+      timestampMs: found.timestampMs,
+      key: key ?? undefined,
       value: value ?? NO_BYTES,
       nullValue: value === null,
       headers: headers.map((header) => ({
@@ -150,29 +134,21 @@ function encodeFound(found: FoundRecord): MessageInitShape<typeof FoundRecordSch
   };
 }
 
-function decodeFound(found: MessageShape<typeof FoundRecordSchema>): FoundRecord {
-  const record = found.record ?? create(RecordSchema);
+function decodeFound(found: Decoded<typeof FoundRecordSchema>): FoundRecord {
+  const record = found.record ?? decode(RecordSchema, NO_BYTES);
   return {
     partition: found.partition,
-    offset: safe(record.offset, "offset"),
-    term: safe(record.term, "term"),
-    timestampMs: safe(record.timestampMs, "timestamp_ms"),
+    offset: record.offset,
+    term: record.term,
+    timestampMs: record.timestampMs,
     key: record.key ?? null,
     value: record.nullValue ? null : record.value,
     headers: record.headers.map(({ key, value, nullValue }) => ({
       key,
       value: nullValue ? null : value,
     })),
-    sizeBytes: safe(found.sizeBytes, "size_bytes"),
+    sizeBytes: found.sizeBytes,
     isCut: found.cut,
     isErased: found.erased,
   };
-}
-
-function offsetsOf(offsets: readonly bigint[]): number[] {
-  return offsets.map((offset) => safe(offset, "an offset"));
-}
-
-function invalid(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message);
 }

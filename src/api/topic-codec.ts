@@ -1,8 +1,7 @@
 /** Codecs of ListTopics. */
 import type { PartitionCompaction, ReclaimStatus, TopicInfo } from "../base/index.ts";
-import type * as wire from "./gen/log/v1/log_pb.ts";
 import { ListTopicsRequestSchema, ListTopicsResponseSchema } from "./schemas.ts";
-import { decode, encode, safe } from "./messages.ts";
+import { decode, encode } from "./messages.ts";
 
 export interface ListTopicsRequest {
   readonly prefix: string;
@@ -19,90 +18,37 @@ export interface TopicPage extends ReclaimStatus {
 }
 
 export function encodeListTopicsRequest(request: ListTopicsRequest): Buffer {
-  return encode(ListTopicsRequestSchema, { ...request });
+  return encode(ListTopicsRequestSchema, request);
 }
 
 export function decodeListTopicsRequest(bytes: Uint8Array): ListTopicsRequest {
-  const { prefix, after, limit } = decode(ListTopicsRequestSchema, bytes);
-  return { prefix, after, limit };
+  return decode(ListTopicsRequestSchema, bytes);
 }
 
 export function encodeListTopicsResponse(page: TopicPage): Buffer {
-  const { topics, more, reclaimableBytes, reclaimedBytes, pendingErasures } = page;
-  return encode(ListTopicsResponseSchema, {
-    more,
-    pendingErasures,
-    reclaimableBytes: BigInt(reclaimableBytes),
-    reclaimedBytes: BigInt(reclaimedBytes),
-    topics: topics.map(({ name, id, settings, compaction: state, partitions }) => ({
-      name,
-      id,
-      settings: { ...settings },
-      ...(state && { compactionEnabled: state === "enabled" }),
-      partitions: partitions.map(({ lowest, next, stable, sizeBytes, compaction }) => ({
-        lowest: BigInt(lowest),
-        next: BigInt(next),
-        ...(stable === undefined ? {} : { stable: BigInt(stable) }),
-        sizeBytes: BigInt(sizeBytes),
-        ...(compaction && { compaction: compactionToWire(compaction) }),
-      })),
-    })),
-  });
+  const topics = page.topics.map((topic) => ({
+    ...topic,
+    compactionEnabled: topic.compaction && topic.compaction === "enabled",
+  }));
+  return encode(ListTopicsResponseSchema, { ...page, topics });
 }
 
 export function decodeListTopicsResponse(bytes: Uint8Array): TopicPage {
   const page = decode(ListTopicsResponseSchema, bytes);
-  const { topics, more, pendingErasures } = page;
-  return {
-    more,
-    pendingErasures,
-    reclaimableBytes: safe(page.reclaimableBytes, "reclaimable_bytes"),
-    reclaimedBytes: safe(page.reclaimedBytes, "reclaimed_bytes"),
-    topics: topics.map(({ name, id, settings, compactionEnabled: isEnabled, partitions }) => ({
-      name,
-      id,
-      settings,
+  const topics = page.topics.map(
+    ({ compactionEnabled: isEnabled, partitions, ...topic }): TopicInfo => ({
+      ...topic,
       ...(isEnabled !== undefined && { compaction: isEnabled ? "enabled" : "disabled" }),
-      partitions: partitions.map(({ lowest, next, stable, sizeBytes, compaction }) => ({
-        lowest: safe(lowest, "lowest"),
-        next: safe(next, "next"),
-        ...(stable === undefined ? {} : { stable: safe(stable, "stable") }),
-        sizeBytes: safe(sizeBytes, "size_bytes"),
-        ...(compaction && { compaction: compactionFromWire(compaction) }),
+      partitions: partitions.map(({ compaction, ...partition }) => ({
+        ...partition,
+        ...(compaction && { compaction: withoutZeroTime(compaction) }),
       })),
-    })),
-  };
+    }),
+  );
+  return { ...page, topics };
 }
 
-function compactionToWire({ records, waitingFrom, waitingBytes, lastRound }: PartitionCompaction) {
-  return {
-    records: BigInt(records),
-    waitingFrom: BigInt(waitingFrom),
-    waitingBytes: BigInt(waitingBytes),
-    ...(lastRound && {
-      lastRound: {
-        timeMs: BigInt(lastRound.timeMs),
-        keptRecords: BigInt(lastRound.keptRecords),
-        removedRecords: BigInt(lastRound.removedRecords),
-        removedBytes: BigInt(lastRound.removedBytes),
-      },
-    }),
-  };
-}
-
-function compactionFromWire(compaction: wire.PartitionCompaction): PartitionCompaction {
-  const { records, waitingFrom, waitingBytes, lastRound } = compaction;
-  return {
-    records: safe(records, "records"),
-    waitingFrom: safe(waitingFrom, "waiting_from"),
-    waitingBytes: safe(waitingBytes, "waiting_bytes"),
-    ...(lastRound && {
-      lastRound: {
-        timeMs: safe(lastRound.timeMs, "time_ms"),
-        keptRecords: safe(lastRound.keptRecords, "kept_records"),
-        removedRecords: safe(lastRound.removedRecords, "removed_records"),
-        removedBytes: safe(lastRound.removedBytes, "removed_bytes"),
-      },
-    }),
-  };
+function withoutZeroTime(compaction: PartitionCompaction): PartitionCompaction {
+  const { deferredUntilMs, ...undeferred } = compaction;
+  return deferredUntilMs === 0 ? undeferred : compaction;
 }

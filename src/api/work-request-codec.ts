@@ -1,5 +1,5 @@
 /** The codec of `log.v1.WorkRequest`. The bytes of outputs are views of the message. */
-import { DEFAULT_TOPIC } from "../base/index.ts";
+import { DEFAULT_TOPIC, invalid, UINT32_MAX } from "../base/index.ts";
 import type {
   ConsumerOrder,
   ConsumerStart,
@@ -10,7 +10,6 @@ import type {
   WorkResult,
   WorkSettings,
 } from "../base/index.ts";
-import { invalid } from "./json.ts";
 import * as limits from "./limits.ts";
 import {
   lengthDelimitedSize,
@@ -33,8 +32,6 @@ export const WORK_OUTCOMES: readonly WorkOutcome[] = [
   "extend",
 ];
 export const CONSUMER_ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
-
-const UINT32_MAX = 0xffffffff;
 
 type Mutable<T> = { -readonly [K in keyof T]: T[K] };
 

@@ -1,9 +1,7 @@
 /** The codec of `log.v1.WorkResponse`. The bytes of records are views of the message. */
-import { ProglogError } from "../base/index.ts";
+import { invalid, ProglogError } from "../base/index.ts";
 import type { HeldRange, Lease, LeasedRecord, WorkRefusal, WorkResponse } from "../base/index.ts";
 import { messageOf } from "./error-details.ts";
-import { heldBackOfMessage, heldBackToMessage } from "./held-back-codec.ts";
-import { invalid } from "./json.ts";
 import * as limits from "./limits.ts";
 import { decode, encode } from "./messages.ts";
 import {
@@ -15,7 +13,7 @@ import {
 } from "./protobuf.ts";
 import { emptyRecord, measureRecord, readRecord, writeRecord } from "./record-codec.ts";
 import type { RecordSizes } from "./record-codec.ts";
-import { HeldBackSchema } from "./schemas.ts";
+import { HeldBackSchema, WorkRefusalSchema } from "./schemas.ts";
 import { isErrorCode } from "./status.ts";
 import { TOPIC_EPOCH_FIELD } from "./target-fields.ts";
 
@@ -29,8 +27,7 @@ export function encodeWorkResponse(response: WorkResponse): Buffer {
   const { lagRecords, topicEpoch = 0 } = response;
   const leases = response.leases.map(measureLease);
   const refused = response.refused.map(encodeRefusal);
-  const heldBack =
-    response.heldBack && encode(HeldBackSchema, heldBackToMessage(response.heldBack));
+  const heldBack = response.heldBack && encode(HeldBackSchema, { ranges: response.heldBack });
   let size = varintFieldSize(3, lagRecords) + varintFieldSize(TOPIC_EPOCH_FIELD, topicEpoch);
   for (const lease of leases) size += lengthDelimitedSize(1, lease.size);
   for (const refusal of refused) size += lengthDelimitedSize(2, refusal.length);
@@ -69,24 +66,8 @@ function writeLease(writer: ProtoWriter, { lease, records, size }: MeasuredLease
 }
 
 function encodeRefusal({ lease, error }: WorkRefusal): Buffer {
-  const message = messageOf(error);
-  const details = Object.entries(error.details).map(([name, value]) => ({
-    name,
-    value,
-    size: textFieldSize(1, name) + textFieldSize(2, value),
-  }));
-  let size = textFieldSize(1, lease) + textFieldSize(2, error.code) + textFieldSize(3, message);
-  for (const detail of details) size += lengthDelimitedSize(4, detail.size);
-  const writer = new ProtoWriter(size);
-  writer.textField(1, lease);
-  writer.textField(2, error.code);
-  writer.textField(3, message);
-  for (const detail of details) {
-    writer.open(4, detail.size);
-    writer.textField(1, detail.name);
-    writer.textField(2, detail.value);
-  }
-  return writer.finish();
+  const { code, details } = error;
+  return encode(WorkRefusalSchema, { lease, code, message: messageOf(error), details });
 }
 
 /** Throws `INVALID_ARGUMENT` if the message is malformed, or has more than a call can ask for. */
@@ -104,9 +85,9 @@ export function decodeWorkResponse(bytes: Uint8Array): WorkResponse {
       leases.push(readLease(reader.message()));
     } else if (field === 2) {
       checkRoom(refused, limits.workResultsMax, "refusals");
-      refused.push(readRefusal(reader.message()));
+      refused.push(decodeRefusal(reader.bytes()));
     } else if (field === 3) lagRecords = reader.safeUint64("lag_records");
-    else if (field === 4) heldBack = heldBackOfMessage(decode(HeldBackSchema, reader.bytes()));
+    else if (field === 4) heldBack = decode(HeldBackSchema, reader.bytes()).ranges;
     else if (field === TOPIC_EPOCH_FIELD)
       topicEpoch = reader.safeUint64("topic_epoch") || undefined;
     else reader.skip();
@@ -141,32 +122,9 @@ function readLease(reader: ProtoReader): Lease {
   return { lease, topic, partition, attempt, records };
 }
 
-function readRefusal(reader: ProtoReader): WorkRefusal {
-  let lease = "";
-  let code = "";
-  let message = "";
-  const details: [string, string][] = [];
-  while (reader.next()) {
-    if (reader.field === 1) lease = reader.text();
-    else if (reader.field === 2) code = reader.text();
-    else if (reader.field === 3) message = reader.text();
-    else if (reader.field === 4) details.push(readDetail(reader.message()));
-    else reader.skip();
-  }
+function decodeRefusal(bytes: Uint8Array): WorkRefusal {
+  const { lease, code, message, details } = decode(WorkRefusalSchema, bytes);
   // A later version can have more codes.
   const known = isErrorCode(code) ? code : "INTERNAL";
-  return {
-    lease,
-    error: new ProglogError(known, message, { details: Object.fromEntries(details) }),
-  };
-}
-
-function readDetail(reader: ProtoReader): [string, string] {
-  const detail: [string, string] = ["", ""];
-  while (reader.next()) {
-    if (reader.field === 1) detail[0] = reader.text();
-    else if (reader.field === 2) detail[1] = reader.text();
-    else reader.skip();
-  }
-  return detail;
+  return { lease, error: new ProglogError(known, message, { details }) };
 }

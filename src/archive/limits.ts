@@ -1,1 +1,61 @@
 export * from "../log/limits.ts";
+
+const MiB = 1024 * 1024;
+
+// The catalog
+
+/** `head`, with its newest rows and its pending erasures. */
+export const headBytesMax: number = 4 * MiB;
+/** The rows of a page. `head` has fewer. */
+export const pageRowsMax = 4_096;
+/** Pages or rows of tail objects that are requested at a time. */
+export const catalogReadsMax = 16;
+/** How often an archive is read again, because its writer has deleted an object meanwhile. */
+export const viewAttemptsMax = 32;
+/** How often a claim begins again, because `head` has changed meanwhile. */
+export const claimAttemptsMax = 4;
+/** The keys that a sweep deletes at a time. */
+export const sweptKeysMax = 1_000;
+/** A rebuilt `head` skips this many epochs: their writers may have stored nothing yet. */
+export const rebuildEpochsSkipped = 1_000;
+/** The time for which a command repeats a failed request. */
+export const commandRetriesMsMax = 60_000;
+
+// Packs, restores and repair
+
+/**
+ * A pack ends after this size of entries, because a backup and a rewrite keep it in memory. It is a
+ * little more than a segment of the default size has.
+ */
+export const packBytesMax: number = 129 * MiB;
+/** A tail object ends after this size of entries. */
+export const tailObjectBytesMax: number = 16 * MiB;
+/**
+ * The entry that a read cuts is read again, so a read of the log is as long as this many entries like
+ * the last one, within `copyStepBytes` and this size.
+ */
+export const readEntriesMin = 16;
+export const readBytesMax: number = 2 * MiB;
+/** A pack is rewritten if removed records are at least this share of its entries. */
+export const rewrittenShareMin = 0.5;
+/** The entries that a restore has appended and that are not durable yet: twice this size. */
+export const restoreSyncBytes: number = 4 * MiB;
+/** The objects that a restore keeps in memory because it reads them again: the tail, and one pack. */
+export const keptBytesMax: number = 160 * MiB;
+/** The objects that a restore or a check downloads at a time, and their size. Larger ones are streamed. */
+export const readAheadObjectsMax = 16;
+export const readAheadBytesMax: number = 32 * MiB;
+/** About the size of an entry whose records are removed: as it is appended, and in a rewritten segment. */
+export const emptiedEntryBytes = 144;
+export const packedEntryBytes = 8;
+/** A restore rewrites its segments when it has added this size of such entries, and this share of the log. */
+export const restoreReclaimBytesMin: number = MiB;
+export const restoreReclaimShareMin: number = 1 / 8;
+/** How often a restore or a check reads `head` again without getting further. */
+export const rereadsMax = 8;
+/** What an entry counts for `restoreSyncBytes` besides its payload: about its memory. */
+export const restoredEntryBytes = 256;
+/** The time for which repair keeps a catalog, and waits after the archive did not have its entries. */
+export const repairPauseMs = 30_000;
+/** The time for which repair repeats a failed request. */
+export const repairRetriesMsMax = 5_000;

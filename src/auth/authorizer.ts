@@ -94,12 +94,12 @@ export class AuthorizedCaller {
     );
   }
 
-  /** Whether a line denies one of these actions for this topic in particular. */
-  isDeniedFor(actions: readonly Action[], topic: string): boolean {
+  /** Whether a line denies one of these actions for this topic in particular. See `PolicyEnforcer.deniesObject`. */
+  isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean {
     if (this.#policy?.value.isAllowOnly !== false) return false;
     return (
       this.#ask(actions, (policy, subject, action) =>
-        policy.deniesObject(subject, topic, action),
+        policy.deniesObject(subject, topic, action, derived),
       ) !== false
     );
   }

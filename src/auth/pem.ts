@@ -5,7 +5,7 @@
 import { createPrivateKey, X509Certificate } from "node:crypto";
 import type { KeyObject } from "node:crypto";
 import { createSecureContext } from "node:tls";
-import { ProglogError } from "../base/index.ts";
+import { misconfigured, ProglogError } from "../base/index.ts";
 
 /** The content of a file, or of an option that holds the same text. */
 export interface PemSource {
@@ -39,15 +39,16 @@ export function readCertificates(source: PemSource): X509Certificate[] {
   const blocks = text.match(CERTIFICATE) ?? [];
   // In a truncated file, a certificate has a beginning without an end.
   if (blocks.length !== (text.match(CERTIFICATE_BEGIN) ?? []).length) {
-    throw invalid(`${source.name} is cut off in a certificate`);
+    throw misconfigured(`${source.name} is cut off in a certificate`);
   }
-  if (blocks.length === 0) throw invalid(`${source.name} has ${contentOf(text)}, no certificate`);
+  if (blocks.length === 0)
+    throw misconfigured(`${source.name} has ${contentOf(text)}, no certificate`);
   return blocks.map((block, at) => {
     try {
       return new X509Certificate(block);
     } catch (cause) {
       const which = blocks.length === 1 ? "a certificate" : `a certificate (number ${at + 1})`;
-      throw invalid(`${source.name} has ${which} that cannot be read: it is damaged`, cause);
+      throw misconfigured(`${source.name} has ${which} that cannot be read: it is damaged`, cause);
     }
   });
 }
@@ -58,7 +59,7 @@ export function readPair(cert: PemSource, key: PemSource): PemPair {
   try {
     createSecureContext(pair.pem);
   } catch (cause) {
-    throw invalid(`${cert.name}, ${key.name}: ${ProglogError.from(cause).message}`, cause);
+    throw misconfigured(`${cert.name}, ${key.name}: ${ProglogError.from(cause).message}`, cause);
   }
   return pair;
 }
@@ -70,7 +71,7 @@ export function readAnyPair(cert: PemSource, key: PemSource): PemPair {
   const keyObject = readKey(key.name, keyText);
   if (!certificate.checkPrivateKey(keyObject)) {
     const isLater = chain.some((other) => other.checkPrivateKey(keyObject));
-    throw invalid(
+    throw misconfigured(
       isLater
         ? `the first certificate in ${cert.name} is not that of the key in ${key.name}: move it to the front`
         : `${key.name} is not the key of the certificate in ${cert.name}`,
@@ -98,7 +99,7 @@ export function readAuthorities(
   if (isEnough) return certificates;
   const wrong = certificates.find((certificate) => !isUsable(certificate));
   const subject = wrong?.subject.replaceAll(/[^ -~]+/g, ", ").slice(0, 100);
-  throw invalid(
+  throw misconfigured(
     `${source.name} has a certificate that is not an authority's (${subject}): give the certificate of the authority that signed it`,
   );
 }
@@ -106,7 +107,7 @@ export function readAuthorities(
 function readKey(name: string, text: string): KeyObject {
   if (ENCRYPTED_KEY.test(text)) {
     const remedy = `openssl pkey -in ${name} -out <new file>`;
-    throw invalid(
+    throw misconfigured(
       `${name} is protected by a passphrase, which is not supported: remove it with ${remedy}`,
     );
   }
@@ -114,12 +115,12 @@ function readKey(name: string, text: string): KeyObject {
     return createPrivateKey(text);
   } catch (cause) {
     if (text.includes("PRIVATE KEY-----")) {
-      throw invalid(
+      throw misconfigured(
         `${name} has a private key that cannot be read: it is damaged or cut off`,
         cause,
       );
     }
-    throw invalid(`${name} has ${contentOf(text)}, no private key`, cause);
+    throw misconfigured(`${name} has ${contentOf(text)}, no private key`, cause);
   }
 }
 
@@ -132,14 +133,14 @@ function pemText({ name, bytes: given }: PemSource, wanted: string): string {
   const bytes = Buffer.from(given.buffer, given.byteOffset, given.byteLength);
   const utf8 = bytes.subarray(0, 3).equals(Buffer.from("\ufeff")) ? bytes.subarray(3) : bytes;
   const text = utf8.toString("latin1");
-  if (text.trim() === "") throw invalid(`${name} is empty: it needs ${wanted} in PEM`);
+  if (text.trim() === "") throw misconfigured(`${name} is empty: it needs ${wanted} in PEM`);
   if (bytes[0] === 0x30 && bytes[1] !== undefined && bytes[1] >= 0x80) {
-    throw invalid(`${name} ${derProblem(name, bytes, wanted)}`);
+    throw misconfigured(`${name} ${derProblem(name, bytes, wanted)}`);
   }
   if (text.includes("\0")) {
     const isUtf16 = /^(?:\xff\xfe|\xfe\xff|-\0-\0|\0-\0-)/.test(text);
     const what = isUtf16 ? "is UTF-16 text: save it as UTF-8" : "is a binary file";
-    throw invalid(`${name} ${what}; it needs ${wanted} in PEM`);
+    throw misconfigured(`${name} ${what}; it needs ${wanted} in PEM`);
   }
   return text;
 }
@@ -160,8 +161,4 @@ function derProblem(name: string, bytes: Buffer, wanted: string): string {
 function contentOf(text: string): string {
   const [, block] = BLOCK_NAME.exec(text) ?? [];
   return block === undefined ? "no PEM block" : `"${block}" in PEM`;
-}
-
-function invalid(sentence: string, cause?: unknown): ProglogError {
-  return new ProglogError("CONFIGURATION", sentence, { cause });
 }

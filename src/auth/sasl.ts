@@ -1,5 +1,6 @@
 import { randomBytes, timingSafeEqual } from "node:crypto";
-import { ProglogError, Semaphore } from "../base/index.ts";
+import { ProglogError, reportLimit, Semaphore, silentObserver } from "../base/index.ts";
+import type { Observer } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import type { Current } from "./reloaded.ts";
 import { keysOfSalted, readOpening, ScramExchange } from "./scram.ts";
@@ -27,6 +28,8 @@ export interface SaslExchange {
   isCurrent(): boolean;
 }
 
+type InTurn = <T>(work: () => Promise<T>, name: string) => Promise<T>;
+
 const NONCE_BYTES = 18;
 const PLAIN_MECHANISM = "SCRAM-SHA-256";
 
@@ -35,9 +38,10 @@ export class Passwords {
   readonly #users: Current<Users>;
   /** PBKDF2 shares Node's thread pool with the files of the log. */
   readonly #turns = new Semaphore(limits.passwordChecksMax);
-  #waiting = 0;
+  readonly #observer: Observer;
 
-  constructor(users: Current<Users>) {
+  constructor(users: Current<Users>, observer: Observer = silentObserver) {
+    this.#observer = observer;
     this.#users = users;
   }
 
@@ -54,20 +58,17 @@ export class Passwords {
   /** `mechanism` must be one of `mechanisms`. */
   begin(mechanism: string): SaslExchange {
     return mechanism === "PLAIN"
-      ? new PlainLogin(this.#users, (work) => this.#inTurn(work))
+      ? new PlainLogin(this.#users, (work, name) => this.#inTurn(work, name))
       : new ScramLogin(this.#users, mechanism as ScramMechanism);
   }
 
-  async #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    if (this.#waiting >= limits.passwordChecksWaitingMax) {
+  /** Turns go by the claimed name, so that a client that logs in again and again keeps out only its own user. */
+  async #inTurn<T>(work: () => Promise<T>, name: string): Promise<T> {
+    if (!this.#turns.mayWait(name, limits.passwordChecksWaitingMax)) {
+      reportLimit(this.#observer, "password_checks", this.#users.value.find(name)?.name);
       throw refused("too many passwords are being checked");
     }
-    this.#waiting += 1;
-    try {
-      return await this.#turns.run(work);
-    } finally {
-      this.#waiting -= 1;
-    }
+    return this.#turns.run(work, name);
   }
 }
 
@@ -129,9 +130,9 @@ class ScramLogin extends Login {
 
 /** RFC 4616. */
 class PlainLogin extends Login {
-  readonly #inTurn: <T>(work: () => Promise<T>) => Promise<T>;
+  readonly #inTurn: InTurn;
 
-  constructor(users: Current<Users>, inTurn: <T>(work: () => Promise<T>) => Promise<T>) {
+  constructor(users: Current<Users>, inTurn: InTurn) {
     super(users);
     this.#inTurn = inTurn;
   }
@@ -148,7 +149,7 @@ class PlainLogin extends Login {
     this.user = this.users.value.find(name);
     const standIn = this.users.value.standIn(name, PLAIN_MECHANISM);
     const keys = this.user?.keys[PLAIN_MECHANISM] ?? standIn;
-    const salted = await this.#inTurn(() => saltedPassword(PLAIN_MECHANISM, password, keys));
+    const salted = await this.#inTurn(() => saltedPassword(PLAIN_MECHANISM, password, keys), name);
     const { storedKey } = keysOfSalted(SCRAM_HASHES[PLAIN_MECHANISM], salted);
     return this.accept(timingSafeEqual(storedKey, keys.storedKey), "");
   }

@@ -1,6 +1,6 @@
 import type { X509Certificate } from "node:crypto";
 import type { SecureContextOptions } from "node:tls";
-import { ProglogError, systemClock } from "../base/index.ts";
+import { misconfigured, systemClock } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { readAuthorities, readPair } from "./pem.ts";
 import { Reloaded } from "./reloaded.ts";
@@ -71,8 +71,9 @@ export function loadTlsMaterial(
 
 function checkValidity(file: string, certificate: X509Certificate, nowMs: number): void {
   const { validFrom, validTo } = certificate;
-  if (nowMs < Date.parse(validFrom)) throw invalid(`${file} is not valid before ${validFrom}`);
-  if (nowMs > Date.parse(validTo)) throw invalid(`${file} expired on ${validTo}`);
+  if (nowMs < Date.parse(validFrom))
+    throw misconfigured(`${file} is not valid before ${validFrom}`);
+  if (nowMs > Date.parse(validTo)) throw misconfigured(`${file} expired on ${validTo}`);
 }
 
 /** Whether a client can present it. */
@@ -92,9 +93,5 @@ function checkUsage(file: string, certificate: X509Certificate, role: TlsRole): 
   const isUnknown = (certificate.keyUsage as string[] | undefined)?.some((use) => !/^\d/.test(use));
   if (isUnknown === true || isValidFor(certificate, USAGES[role])) return;
   const ends = role === "server" ? "servers" : "both ends of a connection";
-  throw invalid(`${file} has a certificate that is not valid for ${ends}`);
-}
-
-function invalid(sentence: string, cause?: unknown): ProglogError {
-  return new ProglogError("CONFIGURATION", sentence, { cause });
+  throw misconfigured(`${file} has a certificate that is not valid for ${ends}`);
 }

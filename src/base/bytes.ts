@@ -53,3 +53,5 @@ export function concatBytes(parts: readonly Uint8Array[]): Uint8Array {
   }
   return all;
 }
+
+export const UINT32_MAX = 0xffff_ffff;

@@ -25,3 +25,13 @@ export const systemClock: Clock = {
     };
   },
 };
+
+/** Its timers keep the process alive, as is right while a program waits for a client's call. */
+export const foregroundClock: Clock = {
+  now: () => Date.now(),
+  monotonic: () => performance.now(),
+  after: (ms, callback) => {
+    const timer = setTimeout(callback, Math.min(ms, timerMsMax));
+    return () => clearTimeout(timer);
+  },
+};

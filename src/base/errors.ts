@@ -1,3 +1,4 @@
+import { AssertionError } from "./assert.ts";
 import { errorTextCharsMax } from "./limits.ts";
 
 export type ErrorCode =
@@ -126,6 +127,11 @@ export function isError(value: unknown): value is Error {
   return kind === "[object Error]" || kind === "[object DOMException]";
 }
 
+/** The message of a caught value. */
+export function errorText(caught: unknown): string {
+  return isError(caught) ? caught.message : String(caught);
+}
+
 /** Marks the instances of all copies of `ProglogError`, such as that of `proglog/browser`. */
 const BRAND = Symbol.for("proglog.ProglogError");
 
@@ -169,6 +175,35 @@ export class ProglogError extends Error {
     }
     return new ProglogError(code, String(caught), { cause: caught });
   }
+}
+
+/** For work that must survive errors of the disk, a store or a lack of memory. Only a bug is thrown again. */
+export function problemOf(caught: unknown): ProglogError {
+  if (caught instanceof AssertionError) throw caught;
+  return ProglogError.from(caught);
+}
+
+/** Whether a caught value is a `ProglogError` with this code. */
+export function hasCode<Code extends ErrorCode>(
+  caught: unknown,
+  code: Code,
+): caught is ProglogError & { readonly code: Code } {
+  return caught instanceof ProglogError && caught.code === code;
+}
+
+/** The error for a wrong argument or request. */
+export function invalid(message: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", message);
+}
+
+/** Like `invalid`, from a check that runs before anything is appended: the error says so. */
+export function rejected(message: string): ProglogError {
+  return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+}
+
+/** The error for a wrong setting, or for a wrong file that a setting names. */
+export function misconfigured(message: string, cause?: unknown): ProglogError {
+  return new ProglogError("CONFIGURATION", message, { cause });
 }
 
 /** The offsets in the log, from `lowestOffset` to `highWatermark - 1`, if they are known. */

@@ -25,6 +25,17 @@ export interface IncompleteOptions {
   readonly onIncomplete?: ((read: IncompleteRead) => void) | undefined;
 }
 
+export interface Offsets {
+  /** The lowest offset that can be read. */
+  readonly lowest: number;
+  /** One past the highest committed offset. */
+  readonly next: number;
+  /** The first offset appended at or after the requested time, if there is one. */
+  readonly atTimestamp: number | undefined;
+  /** The first offset of the oldest open transaction, at which reads wait. Absent if there is none. */
+  readonly stable?: number;
+}
+
 /** The ends of a partition, as a client learns them. */
 export interface PartitionEnds {
   readonly next: number;

@@ -6,9 +6,10 @@
  * observation.
  *
  * Invariants: this folder imports nothing from other folders or from Node, so that it also works in
- * a browser, and it keeps no state.
+ * a browser, and it keeps no state except the subscribers of abort signals.
  */
 export type * from "./records/append.ts";
+export * from "./abort.ts";
 export { Arena, type Piece } from "./arena.ts";
 export * from "./assert.ts";
 export * from "./bytes.ts";
@@ -16,23 +17,17 @@ export * from "./clock.ts";
 export { closable, type ClosableStream } from "./closable-stream.ts";
 export * from "./configuration.ts";
 export { crc32c } from "./records/crc32c.ts";
-export type * from "./consumer/consumer-types.ts";
-export { GroupConsumer } from "./consumer/group-consumer.ts";
-export { checkConsumerName, checkWholeTopic } from "./consumer/options.ts";
-export {
-  type HandlerSpan,
-  keepAlive,
-  type RunningConsumer,
-  type WorkerPorts,
-} from "./consumer/ports.ts";
-export type * from "./consumer/group-info.ts";
+export { hashBytes, hashNumbers } from "./consumer/hash.ts";
+export { checkConsumerName } from "./consumer/name.ts";
 export { renamedKeys } from "./consumer/renamed-keys.ts";
 export type * from "./consumer/work.ts";
 export { Deadlines } from "./deadlines.ts";
 export * from "./deque.ts";
+export * from "./derived-topics.ts";
 export * from "./entry.ts";
 export * from "./errors.ts";
 export { FieldReader, FieldWriter, textFieldBytes } from "./fields.ts";
+export type * from "./gen/messages.ts";
 export { nearest } from "./input/nearest.ts";
 export * from "./observer.ts";
 export * from "./random.ts";
@@ -99,14 +94,15 @@ export { ALL_PARTITIONS, partitionOfKey, placementsMax } from "./partitioner.ts"
 export * from "./held-back.ts";
 export * from "./printable.ts";
 export { located, readable, type ValueReader } from "./records/value.ts";
-export type * from "./server-status.ts";
 export * from "./servers.ts";
-export { largestShare, Shares } from "./shares.ts";
-export { checkTablePartition, openTable } from "./table/table.ts";
-export { topicEndsOf } from "./table/topic-ends.ts";
-export type * from "./table/types.ts";
-export { TableUsage } from "./table-usage.ts";
+export { Quota, shareRatio } from "./sharing/quota.ts";
+export * from "./sharing/reached-limits.ts";
+export { Semaphore } from "./sharing/semaphore.ts";
+export { largestShare, Shares } from "./sharing/shares.ts";
+export { TableUsage } from "./sharing/table-usage.ts";
+export { Turns } from "./sharing/turns.ts";
 export * from "./input/text.ts";
+export * from "./sorted.ts";
 export * from "./topic.ts";
 export * from "./retention.ts";
 export * from "./transactions.ts";
@@ -134,11 +130,11 @@ export {
   type TopicRetentionRule,
 } from "./topic-settings.ts";
 export { PendingMap } from "./pending-map.ts";
-export { Semaphore } from "./semaphore.ts";
 export { asMeant, parseMoment, pathAsMeant } from "./input/user-input.ts";
 export { unknownOptions } from "./input/unknown-options.ts";
-export { Warnings } from "./input/warnings.ts";
+export { didYouMean, Warnings } from "./input/warnings.ts";
 export { putVarint, VarintReader, varintSize } from "./records/varint.ts";
 export * as limits from "./limits.ts";
-export { putUtf8, utf8Length } from "./utf8.ts";
+export { getUtf8, isUtf8, putUtf8, utf8Length } from "./utf8.ts";
+export * from "./waiting.ts";
 export { withFields } from "./with-fields.ts";

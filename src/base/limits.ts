@@ -203,6 +203,10 @@ export const workOutageWarningMs = 5_000;
 export const workerWarningsMax = 10;
 export const workerWarningsIntervalMs = 60_000;
 
+/** A subject may use this multiple of what is still free of a shared amount: alone, three quarters of it. */
+export const shareOfFree = 3;
+/** The multiple of the free calls, and of the free connections, that one subject may use: alone, 15/16 of all. */
+export const clientShareOfFree = 15;
 /** From this ratio on, a table is nearly full. The alert `ProglogTableNearlyFull` uses the same one. */
 export const tableNearlyFullRatio = 0.8;
 /** The topics that one request for permissions or for readers names. Their names fit into its header. */

@@ -16,7 +16,9 @@ export function isUnlimited(value: unknown): boolean {
 }
 
 /** Writes `unlimited` as -1, which a leader of release 0.3.0 accepts too. */
-export function withNumericRetention(settings: TopicSettings): TopicSettings {
+export function withNumericRetention<Value extends string | null>(
+  settings: Readonly<Record<string, Value>>,
+): Record<string, Value | string> {
   const names = RETENTION_SETTINGS.filter((name) => isUnlimited(settings[name]));
   return { ...settings, ...Object.fromEntries(names.map((name) => [name, "-1"])) };
 }

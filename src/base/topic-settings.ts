@@ -1,4 +1,5 @@
-import { ProglogError } from "./errors.ts";
+import { SOURCES_SETTING } from "./derived-topics.ts";
+import { rejected } from "./errors.ts";
 import { nearest } from "./input/nearest.ts";
 import { batchBytesMax, segmentBytesMax, topicSettingsBytesMax } from "./limits.ts";
 import { isUnlimited, zeroDeletesAll, zeroRetentions } from "./retention.ts";
@@ -283,14 +284,14 @@ export function checkTopicSettings(given: TopicSettings): TopicSettings {
   const settings = Object.fromEntries(pairs) as TopicSettings;
   const bytes = new TextEncoder().encode(JSON.stringify(settingsToStore(settings))).length;
   if (bytes <= topicSettingsBytesMax) return settings;
-  throw invalid(
+  throw rejected(
     `the settings of a topic have ${bytes} bytes; at most ${topicSettingsBytesMax} are allowed`,
   );
 }
 
 function checkValue(name: string, value: unknown): string {
   if (typeof value !== "string") {
-    throw invalid(
+    throw rejected(
       `the setting ${name} of a topic must be a text like "1000", not a ${typeof value}`,
     );
   }
@@ -303,7 +304,7 @@ function checkValue(name: string, value: unknown): string {
 function parseOrThrow(name: string, value: string, { parse, what }: EffectiveSetting): string {
   const parsed = parse(value);
   if (parsed !== undefined) return parsed;
-  throw invalid(`the setting ${name} of a topic must be ${what}, not "${value.slice(0, 100)}"`);
+  throw rejected(`the setting ${name} of a topic must be ${what}, not "${value.slice(0, 100)}"`);
 }
 
 export function isCompactionSetting(name: string): name is CompactionSettingName {
@@ -321,7 +322,7 @@ export function compactionLagsOf(settings: TopicSettings): [minMs: number, maxMs
   const min = compactionSettingOf(settings, "min.compaction.lag.ms");
   const max = compactionSettingOf(settings, "max.compaction.lag.ms");
   if (BigInt(min) <= BigInt(max)) return [Number(min), Number(max)];
-  throw invalid(`min.compaction.lag.ms (${min}) must not be above max.compaction.lag.ms (${max})`);
+  throw rejected(`min.compaction.lag.ms (${min}) must not be above max.compaction.lag.ms (${max})`);
 }
 
 function checkNewCompactionSetting(settings: TopicSettings, name: CompactionSettingName): void {
@@ -360,7 +361,7 @@ export function checkNewTopicSettings(settings: TopicSettings, present: TopicSet
     const meant = EFFECTIVE_BY_LETTERS.get(letters ?? "");
     // Beside the right name, it is a note of the program, and the setting has its effect.
     if (meant !== undefined && !Object.hasOwn(settings, meant))
-      throw invalid(unknownTopicSetting(name, meant));
+      throw rejected(unknownTopicSetting(name, meant));
   }
 }
 
@@ -383,7 +384,7 @@ export function topicSettingNotices(
   storedMax: number = Infinity,
 ): string[] {
   const stored = Object.entries(settings)
-    .filter(([name, value]) => value !== "" && !BY_NAME.has(name))
+    .filter(([name, value]) => value !== "" && !BY_NAME.has(name) && name !== SOURCES_SETTING)
     .slice(0, storedMax)
     .map(([name]) =>
       KNOWN_NAMES.has(name)
@@ -430,8 +431,4 @@ export function settingsFromStore(stored: TopicSettings): TopicSettings {
     settings = isCurrent ? { ...rest, [name]: exact } : rest;
   }
   return settings;
-}
-
-function invalid(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
 }

@@ -1,4 +1,4 @@
-import { ProglogError } from "./errors.ts";
+import { invalid, ProglogError, rejected } from "./errors.ts";
 import { nearest } from "./input/nearest.ts";
 import { topicNameCharsMax, topicPartitionsMax, topicsNamedMax } from "./limits.ts";
 
@@ -30,6 +30,7 @@ export const CONSUMERS_TOPIC_SETTINGS: TopicSettings = { [STATE_SETTING]: "consu
 /** Finds the existing topics. */
 export interface TopicLookup {
   named(name: string): { readonly settings: TopicSettings } | undefined;
+  readonly listed?: { readonly names: Iterable<string> };
 }
 
 /** Whether the server stores its own state in an existing topic. */
@@ -50,10 +51,8 @@ export function isInternalName(name: string, topics?: TopicLookup): boolean {
 /** Throws `INVALID_ARGUMENT` for a topic that clients must not change. */
 export function checkNotInternal(topic: string, topics?: TopicLookup): void {
   if (!isInternalName(topic, topics)) return;
-  throw new ProglogError(
-    "INVALID_ARGUMENT",
+  throw rejected(
     `clients cannot change "${topic}", where the server stores consumer groups: use proglog group`,
-    { notAppended: true },
   );
 }
 
@@ -90,24 +89,8 @@ export interface TopicInfo {
   readonly partitions: readonly PartitionInfo[];
 }
 
-/** A topic with the sums over its partitions. */
-export interface TopicTotals extends Omit<TopicInfo, "partitions"> {
-  /** The server stores its own state there, and clients cannot change it. */
-  readonly isInternal: boolean;
-  readonly partitions: number;
-  /** The records that can be read. Markers and aborted records are left out, in part by an estimate. */
-  readonly records: number;
-  /** The offsets that were ever assigned. Two of them give the rate of appends. */
-  readonly appendedRecords: number;
-  /** The approximate size of its records; null for `default`, whose size the log does not count apart. */
-  readonly sizeBytes: number | null;
-}
-
-export interface TopicTotalsPage {
-  readonly topics: readonly TopicTotals[];
-  /** There are more topics after the last one. */
-  readonly more: boolean;
-}
+/** A position in a partition: its start or end, an offset, or the first record since a time. */
+export type GroupPosition = "start" | "end" | number | Date;
 
 export interface PartitionInfo {
   /** The first offset that can be read. */
@@ -135,6 +118,12 @@ export function compactedEndOf({ compaction }: PartitionInfo): number {
   return compaction?.lastRound === undefined ? 0 : compaction.waitingFrom;
 }
 
+/** The latest `deferredUntilMs` of a topic's partitions; undefined if none has one. */
+export function deferredUntilOf({ partitions }: TopicInfo): number | undefined {
+  const times = partitions.flatMap(({ compaction }) => compaction?.deferredUntilMs ?? []);
+  return times.length === 0 ? undefined : times.reduce((one, other) => Math.max(one, other));
+}
+
 export interface PartitionCompaction {
   /** The records that the partition has now, in part by an estimate. */
   readonly records: number;
@@ -143,6 +132,11 @@ export interface PartitionCompaction {
   /** The approximate size of the records from there on. */
   readonly waitingBytes: number;
   readonly lastRound?: CompactionRound;
+  /**
+   * Present if the waiting records cannot have a round within `max.compaction.lag.ms`, because the topic
+   * has used its allowance: the time of that round, in milliseconds since 1970, unless clients append more.
+   */
+  readonly deferredUntilMs?: number;
 }
 
 /** A finished round of compaction in one partition. */
@@ -174,10 +168,8 @@ export function isTopicName(name: string): boolean {
 /** Throws `INVALID_ARGUMENT` unless a topic can have the name. */
 export function checkTopicName(name: string): void {
   if (isTopicName(name)) return;
-  throw new ProglogError(
-    "INVALID_ARGUMENT",
+  throw rejected(
     `"${name.slice(0, topicNameCharsMax)}" cannot be the name of a topic: a name has 1 to ${topicNameCharsMax} of the characters A-Z, a-z, 0-9, ".", "_" and "-"`,
-    { notAppended: true },
   );
 }
 
@@ -185,7 +177,7 @@ export function checkTopicName(name: string): void {
 export function checkTopicNames(names: readonly string[]): void {
   if (names.length > topicsNamedMax) {
     const message = `a request can name ${topicsNamedMax} topics, not ${names.length}: send several requests`;
-    throw new ProglogError("INVALID_ARGUMENT", message);
+    throw invalid(message);
   }
   for (const name of names) checkTopicName(name);
 }
@@ -194,11 +186,7 @@ export function checkTopicNames(names: readonly string[]): void {
 export function checkPartitionCount(partitions: number): void {
   if (Number.isSafeInteger(partitions) && partitions >= 1 && partitions <= topicPartitionsMax)
     return;
-  throw new ProglogError(
-    "INVALID_ARGUMENT",
-    `a topic has 1 to ${topicPartitionsMax} partitions, not ${partitions}`,
-    { notAppended: true },
-  );
+  throw rejected(`a topic has 1 to ${topicPartitionsMax} partitions, not ${partitions}`);
 }
 
 /** Topics above this number are not compared with an unknown name, because it takes too long. */

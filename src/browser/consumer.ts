@@ -1,18 +1,20 @@
 /** Consumers over `POST /v1/work`. */
 import {
-  type Consumer,
-  type ConsumerOptions,
   encodeTexts,
-  GroupConsumer,
   keepAlive,
   type Lease,
   systemClock,
   systemRandom,
-  type WorkerPorts,
   type WorkRequest,
   type WorkResponse,
   type WorkResult,
 } from "../base/index.ts";
+import {
+  type Consumer,
+  type ConsumerOptions,
+  GroupConsumer,
+  type WorkerPorts,
+} from "../client-core/index.ts";
 import { type Endpoint, warn } from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
 import { heldBackIn } from "./offsets.ts";

@@ -1,4 +1,5 @@
 import { limits, ProglogError, reading, type TopicPartition, Warnings } from "../base/index.ts";
+import { laterEnd, type OwnEnd } from "../client-core/index.ts";
 import { readEvents } from "./event-stream.ts";
 import { errorOfBody, errorOfFetch, errorOfResponse } from "./http-error.ts";
 import { asObject, type Json, parseJson } from "./record-json.ts";
@@ -15,19 +16,7 @@ export interface BrowserOptions {
   readonly credentials?: "omit" | "same-origin" | "include" | undefined;
 }
 
-export interface SignalOptions {
-  readonly signal?: AbortSignal | undefined;
-}
-
-export interface OwnEnd {
-  /** One past the highest acknowledged offset. */
-  readonly next: number;
-  /**
-   * A topic that was created again has a higher epoch, and its offsets begin at 0. 0: `default`, or a
-   * server that does not tell it.
-   */
-  readonly topicEpoch: number;
-}
+export type { SignalOptions } from "../client-core/index.ts";
 
 /** The log changes all the time, so responses must not be cached. */
 const NOT_CACHED = { cache: "no-store" } as const;
@@ -35,7 +24,7 @@ const NOT_CACHED = { cache: "no-store" } as const;
 const PARTITIONS_HEADER = "proglog-partitions";
 
 export function warn(text: string): void {
-  // eslint-disable-next-line no-console -- a page has no other place for a warning
+  // oxlint-disable-next-line no-console -- a page has no other place for a warning
   console.warn(`proglog: ${text}`);
 }
 
@@ -65,14 +54,8 @@ export class Endpoint {
   }
 
   acknowledged(of: TopicPartition, end: OwnEnd): void {
-    const known = this.ownEnd(of);
-    const isLater =
-      known === undefined ||
-      end.topicEpoch > known.topicEpoch ||
-      (end.topicEpoch === known.topicEpoch && end.next > known.next);
-    if (!isLater) return;
     const ends = this.#ownEnds.get(of.topic) ?? new Map<number, OwnEnd>();
-    this.#ownEnds.set(of.topic, ends.set(of.partition, end));
+    this.#ownEnds.set(of.topic, ends.set(of.partition, laterEnd(this.ownEnd(of) ?? end, end)));
   }
 
   /** Retries only if the request has certainly changed nothing. */
@@ -92,7 +75,7 @@ export class Endpoint {
   async postOnce(path: string, body: string, signal: AbortSignal | undefined): Promise<Json> {
     const init = { method: "POST", body, headers: { "content-type": "application/json" } };
     try {
-      return await bodyOf(await this.#request(path, init, signal));
+      return await bodyOf(await this.request(path, init, signal));
     } catch (caught) {
       throw this.errorOf(caught, signal);
     }
@@ -107,7 +90,7 @@ export class Endpoint {
     return reading(async () => {
       for (;;) {
         try {
-          return await read(await this.#request(path, {}, signal));
+          return await read(await this.request(path, {}, signal));
         } catch (caught) {
           await retries.failed(this.errorOf(caught, signal), signal);
         }
@@ -122,7 +105,7 @@ export class Endpoint {
     onId?: (id: string) => boolean,
   ): AsyncGenerator<unknown, void, undefined> {
     const headers = { accept: "text/event-stream" };
-    const { body } = await this.#request(path, { headers }, signal);
+    const { body } = await this.request(path, { headers }, signal);
     if (body === null) return;
     for await (const { event, data } of readEvents(body, onId)) {
       const json = parseJson(data);
@@ -131,38 +114,12 @@ export class Endpoint {
     }
   }
 
-  /**
-   * Whether a following stream that has ended had nothing to send. Proxies end such streams, and that
-   * must not use up the attempts of a reader. `path` is the request that resumes the stream.
-   */
-  async wasQuiet(
-    path: string,
-    beganMs: number,
-    { code }: ProglogError,
-    signal: AbortSignal | undefined,
-  ): Promise<boolean> {
-    if (code !== "UNAVAILABLE" && code !== "DEADLINE_EXCEEDED") return false;
-    // Otherwise occasional restarts over days would use up the attempts.
-    if (performance.now() - beganMs > limits.sseHeartbeatMs) return true;
-    // A server ends a stream after a temporary error just as a proxy does. A read that does not follow
-    // tells them apart: it is empty only if the server is up to date and has no further record.
-    const query = queryOf(path);
-    query.set("follow", "false");
-    query.set("limit", "1");
-    try {
-      const response = await this.#request(`/v1/records?${query.toString()}`, {}, signal);
-      return (await response.text()) === "";
-    } catch (caught) {
-      // The reader waits for an offset beyond the end.
-      return this.errorOf(caught, signal).code === "OFFSET_OUT_OF_RANGE";
-    }
-  }
-
   errorOf(caught: unknown, signal: AbortSignal | undefined): ProglogError {
     return errorOfFetch(caught, this.#base, signal);
   }
 
-  async #request(
+  /** One attempt. Throws the error of a response that is not successful. */
+  async request(
     path: string,
     init: RequestInit,
     signal: AbortSignal | undefined,
@@ -186,7 +143,7 @@ export class Endpoint {
   }
 }
 
-function queryOf(path: string): URLSearchParams {
+export function queryOf(path: string): URLSearchParams {
   return new URLSearchParams(path.slice(path.indexOf("?")));
 }
 

@@ -1,4 +1,5 @@
 import {
+  abortError,
   ERROR_CODES,
   type ErrorCode,
   type ErrorDetails,
@@ -54,7 +55,7 @@ export function errorOfFetch(
   signal: AbortSignal | undefined,
 ): ProglogError {
   if (caught instanceof ProglogError) return caught;
-  if (signal?.aborted === true) return ProglogError.from(signal.reason, "CANCELLED");
+  if (signal?.aborted === true) return abortError(signal);
   const { location } = globalThis as { readonly location?: { readonly origin: string } };
   // A browser does not report whether the origin was rejected or the server is not running.
   const page = location === undefined ? "" : ` with --http-allow-origin ${location.origin}`;

@@ -1,51 +1,42 @@
 import {
   ALL_PARTITIONS,
-  checkTablePartition,
   checkTopicName,
-  checkWholeTopic,
   type ClosableStream,
-  type Consumer,
-  type ConsumerOptions,
   DEFAULT_TOPIC,
   endByError,
   heldRange,
-  limits,
   offsetOutOfRange,
   type PartitionEnds,
   ProglogError,
   reportIncomplete,
+  type SearchOptions,
+  type ServerInfo,
+  type TopicInfo,
+  type TopicPartition,
   unknownOptions,
 } from "../base/index.ts";
-import type {
-  ClientPermissions,
-  DecodingTableOptions,
-  GroupDetails,
-  GroupPage,
-  GroupSummary,
-  SearchOptions,
-  ServerInfo,
-  OpenTransactions,
-  ServerStatus,
-  Table,
-  TableOptions,
-  TopicInfo,
-  TopicPartition,
-  TopicReaders,
-  TopicTotalsPage,
-} from "../base/index.ts";
-import type { PageOptions } from "./answers.ts";
-import { openConsumer } from "./consumer.ts";
 import {
-  bodyOf,
-  type BrowserOptions,
-  Endpoint,
+  Admin,
+  checkTablePartition,
+  checkWholeTopic,
+  type Consumer,
+  type ConsumerOptions,
+  type DecodingTableOptions,
   type OwnEnd,
-  type SignalOptions,
-  warn,
-} from "./endpoint.ts";
-import * as groups from "./group-admin.ts";
+  type Position,
+  streamOf,
+  type StreamOptions,
+  type Table,
+  type TableOptions,
+  type TopicOptions,
+  type WholeTopicOptions,
+} from "../client-core/index.ts";
+import { adminPorts, describeTopic } from "./administration.ts";
+import { openConsumer } from "./consumer.ts";
+import { bodyOf, type BrowserOptions, Endpoint, type SignalOptions, warn } from "./endpoint.ts";
 import { errorOfBody } from "./http-error.ts";
 import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
+import { Reconnects } from "./reconnects.ts";
 import {
   asObject,
   type HttpRecordInput,
@@ -55,24 +46,8 @@ import {
   recordToJson,
   unreadable,
 } from "./record-json.ts";
-import { type StreamOptions, streamOf } from "./record-stream.ts";
-import { Retries } from "./retries.ts";
-import {
-  openTransactions,
-  permissions,
-  type PermissionsOptions,
-  status,
-  type TransactionsOptions,
-} from "./status.ts";
 import { search, type SearchPages } from "./search.ts";
-import * as admin from "./topic-admin.ts";
 import { WholeTopic } from "./whole-topic.ts";
-
-/**
- * An offset, the first record (`start`), the next new record (`end`), or the first record appended
- * at or after a time.
- */
-export type Position = number | "start" | "end" | Date;
 
 export interface ReadOptions extends SignalOptions {
   /**
@@ -85,17 +60,6 @@ export interface ReadOptions extends SignalOptions {
 export interface RecordsOptions extends ReadOptions, StreamOptions {
   /** Default: `start`. */
   readonly from?: Position | undefined;
-}
-
-export interface TopicOptions {
-  /** Default: 0. */
-  readonly partition?: number | undefined;
-  /** Appends create the topic if it does not exist, with one partition. */
-  readonly create?: boolean | undefined;
-}
-
-export interface WholeTopicOptions extends Omit<TopicOptions, "partition"> {
-  readonly partition: typeof ALL_PARTITIONS;
 }
 
 /** The arguments of `topic()`. */
@@ -163,7 +127,7 @@ export function connect(...given: [(BrowserOptions | string)?, BrowserOptions?])
  * The log of one server, over HTTP. Every failure is a `ProglogError` with a `code` and
  * `retryable`.
  */
-export class HttpLog {
+export class HttpLog extends Admin {
   readonly #endpoint: Endpoint;
   readonly #partition: TopicPartition;
   /** The query parameters that select the topic; empty: `default`. */
@@ -174,8 +138,10 @@ export class HttpLog {
 
   /** @private Use `connect`. */
   constructor(url: string | Endpoint, options: BrowserOptions, selection?: Selection) {
+    const endpoint = url instanceof Endpoint ? url : new Endpoint(url, options);
+    super(adminPorts(endpoint));
     const { topic = DEFAULT_TOPIC, partition, create = false } = selection ?? {};
-    this.#endpoint = url instanceof Endpoint ? url : new Endpoint(url, options);
+    this.#endpoint = endpoint;
     this.#partition = { topic, partition: partition ?? 0 };
     // Without `partition`, the server uses partition 0 and says if there are others.
     const named = partition === undefined ? "" : `&partition=${partition}`;
@@ -197,96 +163,9 @@ export class HttpLog {
       : new HttpLog(this.#endpoint, {}, { topic: name, partition, create });
   }
 
-  /** Creates a topic. Rejects with `TOPIC_EXISTS` if it exists, unless `ifMissing` is set. */
-  createTopic(
-    name: string,
-    options: admin.CreateTopicOptions = {},
-  ): Promise<{ readonly created: boolean }> {
-    return admin.createTopic(this.#endpoint, name, options);
-  }
-
-  /** Adds partitions, or changes the given settings. An empty value removes a setting. */
-  changeTopic(name: string, options: admin.ChangeTopicOptions): Promise<void> {
-    return admin.changeTopic(this.#endpoint, name, options);
-  }
-
-  /** Deletes a topic with all its records. */
-  deleteTopic(name: string, options: SignalOptions = {}): Promise<void> {
-    return admin.deleteTopic(this.#endpoint, name, options);
-  }
-
   /** The settings and partitions of a topic. Rejects with `UNKNOWN_LOG` if there is none. */
   describeTopic(name: string, options: SignalOptions = {}): Promise<TopicInfo> {
-    return admin.describeTopic(this.#endpoint, name, options);
-  }
-
-  /** All topics that the page may use, except `default`, in the order of their names. */
-  async *topics({
-    prefix = "",
-    signal,
-  }: SignalOptions & { readonly prefix?: string | undefined } = {}): AsyncGenerator<
-    TopicInfo,
-    void,
-    undefined
-  > {
-    for (let after = ""; ;) {
-      const path = `/v1/topics?prefix=${encodeURIComponent(prefix)}&after=${encodeURIComponent(after)}`;
-      const { topics, more } = await this.#endpoint.get(path, signal, bodyOf);
-      if (!Array.isArray(topics)) throw unreadable();
-      const page = topics.map((topic: unknown) => admin.topicFromJson(asObject(topic)));
-      yield* page;
-      const last = page.at(-1);
-      if (more !== true || last === undefined) return;
-      after = last.name;
-    }
-  }
-
-  /** One page of the topics that the page may use, with `default`, and with sums in place of partitions. */
-  topicPage(options: PageOptions = {}): Promise<TopicTotalsPage> {
-    return admin.topicPage(this.#endpoint, options);
-  }
-
-  /** The consumer groups that read these topics, as far as the page may see them, with their lag. */
-  topicReaders(topics: readonly string[], options: SignalOptions = {}): Promise<TopicReaders> {
-    return groups.topicReaders(this.#endpoint, topics, options);
-  }
-
-  /** One page of `groups()`. */
-  groupPage(options: PageOptions = {}): Promise<GroupPage> {
-    return groups.groupPage(this.#endpoint, options);
-  }
-
-  /** All consumer groups that the page may see, in the order of their names. */
-  groups(options: groups.GroupsOptions = {}): AsyncGenerator<GroupSummary, void, undefined> {
-    return groups.listGroups(this.#endpoint, options);
-  }
-
-  /** The members, offsets and lanes of a group. Rejects with `UNKNOWN_GROUP` if there is none. */
-  describeGroup(name: string, options: SignalOptions = {}): Promise<GroupDetails> {
-    return groups.describeGroup(this.#endpoint, name, options);
-  }
-
-  /** Changes the offsets or the order. Rejects with `GROUP_IN_USE` while the group has members or workers. */
-  resetGroup(name: string, options: groups.ResetGroupOptions): Promise<groups.GroupReset> {
-    return groups.resetGroup(this.#endpoint, name, options);
-  }
-
-  /** Deletes a group, or with `topic` its progress in that topic. Rejects like `resetGroup`. */
-  deleteGroup(name: string, options: groups.GroupTopicOptions = {}): Promise<void> {
-    return groups.deleteGroup(this.#endpoint, name, options);
-  }
-
-  /** Lets a group of consumers handle its dead letters again, up to their present end. */
-  redriveGroup(name: string, options: groups.GroupTopicOptions = {}): Promise<groups.GroupRedrive> {
-    return groups.redriveGroup(this.#endpoint, name, options);
-  }
-
-  /** Makes the first record of a lane a dead letter now, so that the records behind it continue. */
-  skipRecord(
-    group: string,
-    options: groups.SkipRecordOptions,
-  ): Promise<{ readonly deadTopic: string }> {
-    return groups.skipRecord(this.#endpoint, group, options);
+    return describeTopic(this.#endpoint, name, options.signal);
   }
 
   /**
@@ -364,9 +243,7 @@ export class HttpLog {
     const { follow = false, signal, limit = Infinity } = options;
     const logEnd = follow ? Infinity : range.logEnd;
     let left = limit;
-    const retries = new Retries(
-      follow ? limits.followRetryAttemptsMax : this.#endpoint.attemptsMax,
-    );
+    const reconnects = new Reconnects(this.#endpoint, options);
     let next = range.start;
     // The server names the last of some offsets without a record in an id without data.
     const onId = (id: string): boolean => {
@@ -374,7 +251,6 @@ export class HttpLog {
       return next >= logEnd;
     };
     while (next < logEnd && left > 0) {
-      const beganMs = performance.now();
       let asked = Math.min(left, logEnd - next);
       const path = (): string => this.#streamPath(next, asked, range.topicEpoch, options);
       try {
@@ -388,7 +264,7 @@ export class HttpLog {
           if (record.offset >= logEnd) return;
           next = record.offset + 1;
           left -= 1;
-          retries.reset();
+          reconnects.progressed();
           yield record;
           // After a gap, the server would wait for more records than the range has.
           if (--asked > 0 && next >= logEnd) return;
@@ -396,10 +272,7 @@ export class HttpLog {
         if (next >= logEnd || left <= 0) return;
         throw new ProglogError("UNAVAILABLE", "the server ended the stream");
       } catch (caught) {
-        const error = this.#endpoint.errorOf(caught, signal);
-        if (follow && (await this.#endpoint.wasQuiet(path(), beganMs, error, signal)))
-          retries.reset();
-        await retries.failed(error, signal);
+        await reconnects.failed(caught, path());
       }
     }
   }
@@ -438,7 +311,7 @@ export class HttpLog {
     timestampMs,
     signal,
   }: OffsetsOptions): Promise<
-    Offsets & Pick<OwnEnd, "topicEpoch"> & { readonly ends: PartitionEnds }
+    Offsets & { readonly topicEpoch: number; readonly ends: PartitionEnds }
   > {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
     const path = withQuery("/v1/offsets", `${this.#topic}${time}${this.#epochMin}`);
@@ -464,21 +337,6 @@ export class HttpLog {
         servers: servers.map((server: unknown) => listingOf(asObject(server))),
       };
     });
-  }
-
-  /** The members of the cluster, the activity of the server, and warnings. Needs the permission `monitor`. */
-  status(options: SignalOptions = {}): Promise<ServerStatus> {
-    return status(this.#endpoint, options);
-  }
-
-  /** The open transactions of Kafka's producers, the oldest first. Needs the permission `monitor`. */
-  openTransactions(options: TransactionsOptions = {}): Promise<OpenTransactions> {
-    return openTransactions(this.#endpoint, options);
-  }
-
-  /** What the access list allows this page. */
-  permissions(options: PermissionsOptions = {}): Promise<ClientPermissions> {
-    return permissions(this.#endpoint, options);
   }
 
   #streamPath(from: number, recordsMax: number, topicEpoch: number, options: ReadOptions): string {

@@ -31,15 +31,10 @@ export {
   type ArchiveStatus,
   type ClientPermissions,
   type ClosableStream,
-  type Consumer,
-  type ConsumerCloseOptions,
-  type ConsumerErrorListener,
-  type ConsumerOptions,
   type ConsumerOrder,
   type ConsumerStart,
-  type DecodingTableOptions,
-  type Delivery,
   type DurationCounts,
+  type ErasedKey,
   type ErrorCode,
   type ErrorDetails,
   type GroupDetails,
@@ -57,8 +52,9 @@ export {
   type MemberStatus,
   type OpenTransactions,
   ProglogError,
+  type RedriveGroupResponse as GroupRedrive,
+  type ResetGroupResponse as GroupReset,
   type ResetPartition,
-  type RunOptions,
   type SearchBound,
   type SearchField,
   type SearchOptions,
@@ -66,37 +62,47 @@ export {
   type ServerActivity,
   type ServerStatus,
   type StatusWarning,
-  type Table,
-  type TableListener,
-  type TableOptions,
-  type TableRecord,
   type TopicInfo,
   type TopicReader,
   type TopicReaders,
   type TopicTotals,
   type TopicTotalsPage,
+  type TruncatedTopic,
 } from "../base/index.ts";
-export type { PageOptions } from "./answers.ts";
-export type { BrowserOptions } from "./endpoint.ts";
 export type {
-  GroupRedrive,
-  GroupReset,
-  GroupsOptions,
+  ChangeTopicOptions,
+  Consumer,
+  ConsumerCloseOptions,
+  ConsumerErrorListener,
+  ConsumerOptions,
+  CreateTopicOptions,
+  DecodingTableOptions,
+  Delivery,
   GroupTopicOptions,
+  ListOptions as GroupsOptions,
+  PageOptions,
+  PermissionsOptions,
+  Position,
   ResetGroupOptions,
+  RunOptions,
   SkipRecordOptions,
-} from "./group-admin.ts";
+  Table,
+  TableListener,
+  TableOptions,
+  TableRecord,
+  TopicOptions,
+  TransactionsOptions,
+  WholeTopicOptions,
+} from "../client-core/index.ts";
+export type { BrowserOptions } from "./endpoint.ts";
 export {
   connect,
   HttpLog,
-  type Position,
   type ProduceAnswer,
   type ReadOptions,
   type RecordsOptions,
   type ServerListing,
   type ServerListings,
-  type TopicOptions,
-  type WholeTopicOptions,
 } from "./http-log.ts";
 export type { Offsets } from "./offsets.ts";
 export {
@@ -106,9 +112,7 @@ export {
   type ReadRecord,
   textOf,
 } from "./record-json.ts";
-export type { PermissionsOptions, TransactionsOptions } from "./status.ts";
 export type { FoundRecord } from "./search.ts";
-export type { ChangeTopicOptions, CreateTopicOptions } from "./topic-admin.ts";
 export type {
   PartitionAnswer,
   TopicRecordsOptions,

@@ -1,20 +1,11 @@
-import type { HeldRange, PartitionEnds } from "../base/index.ts";
+import type { HeldRange, Offsets, PartitionEnds } from "../base/index.ts";
 import type { SignalOptions } from "./endpoint.ts";
 import { asObject, type Json } from "./record-json.ts";
 
+export type { Offsets };
+
 export interface OffsetsOptions extends SignalOptions {
   readonly timestampMs?: number | undefined;
-}
-
-export interface Offsets {
-  /** The lowest offset that can be read. */
-  readonly lowest: number;
-  /** One past the highest committed offset. */
-  readonly next: number;
-  /** The first offset appended at or after the requested time, if there is one. */
-  readonly atTimestamp: number | undefined;
-  /** The first offset of the oldest open transaction, at which reads wait. Absent if there is none. */
-  readonly stable?: number;
 }
 
 export function offsetsFromJson({ lowest, next, stable, at_timestamp: at }: Json): Offsets {

@@ -1,4 +1,4 @@
-import { limits, ProglogError } from "../base/index.ts";
+import { backoffMs, limits, pause, type ProglogError } from "../base/index.ts";
 
 /** The delays between attempts: exponential, bounded, and with jitter in the upper half. */
 export class Retries {
@@ -22,22 +22,7 @@ export class Retries {
     this.#failures += 1;
     if (!error.retryable || this.#failures >= this.#attemptsMax) throw error;
     const { retryDelayMsMin, retryDelayMsMax } = limits;
-    const delayMs = Math.min(retryDelayMsMax, retryDelayMsMin * 2 ** Math.min(this.#failures, 20));
+    const delayMs = backoffMs(this.#failures + 1, retryDelayMsMin, retryDelayMsMax);
     await pause(delayMs * (1 - Math.random() / 2), signal);
   }
-}
-
-export function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(() => {
-      signal?.removeEventListener("abort", aborted);
-      resolve();
-    }, ms);
-    const aborted = (): void => {
-      clearTimeout(timer);
-      reject(ProglogError.from(signal?.reason, "CANCELLED"));
-    };
-    if (signal?.aborted === true) aborted();
-    else signal?.addEventListener("abort", aborted, { once: true });
-  });
 }

@@ -1,4 +1,4 @@
-import { DEFAULT_TOPIC, limits, searchPages } from "../base/index.ts";
+import { DEFAULT_TOPIC, limits, pause } from "../base/index.ts";
 import type {
   FoundFacts,
   SearchLimit,
@@ -6,10 +6,11 @@ import type {
   SearchPage,
   SearchRequest,
 } from "../base/index.ts";
+import { searchPages } from "../client-core/index.ts";
 import { type Endpoint, warn } from "./endpoint.ts";
 import { heldBackIn } from "./offsets.ts";
 import { asObject, type Json, type ReadRecord, recordFromJson, unreadable } from "./record-json.ts";
-import { pause, Retries } from "./retries.ts";
+import { Retries } from "./retries.ts";
 
 /** A record that a search has found. */
 export interface FoundRecord extends ReadRecord, FoundFacts {}

@@ -97,7 +97,7 @@ describe("topics in a web page", () => {
     });
     assert.equal(
       sent.mock.calls.at(-1)?.arguments[1]?.body,
-      '{"retention":{"ms":-1},"settings":{"retention.bytes":"-1"}}',
+      '{"settings":{"retention.bytes":"-1","retention.ms":"-1"}}',
     );
     assert.equal(warn.mock.callCount(), 1);
     assert.match(String(warn.mock.calls[0]?.arguments[0]), /retention\.ms=0 .* "zero" are deleted/);

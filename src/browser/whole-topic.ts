@@ -1,27 +1,33 @@
 import {
   ALL_PARTITIONS,
   type ClosableStream,
-  type Consumer,
-  type ConsumerOptions,
-  type DecodingTableOptions,
   DEFAULT_TOPIC,
   heldRange,
   limits,
-  openTable,
   type PartitionEnds,
   ProglogError,
   reportIncomplete,
   type SearchOptions,
   systemClock,
+} from "../base/index.ts";
+import {
+  type Consumer,
+  type ConsumerOptions,
+  type DecodingTableOptions,
+  openTable,
+  streamOf,
+  type StreamOptions,
   type Table,
   type TableOptions,
   type TableSource,
   type TopicEnds,
   topicEndsOf,
-} from "../base/index.ts";
+} from "../client-core/index.ts";
+import { describeTopic } from "./administration.ts";
 import { openConsumer } from "./consumer.ts";
 import { bodyOf, type Endpoint, type SignalOptions, warn } from "./endpoint.ts";
 import { endsFromJson, type Offsets, offsetsFromJson, type OffsetsOptions } from "./offsets.ts";
+import { Reconnects } from "./reconnects.ts";
 import {
   asObject,
   type HttpRecordInput,
@@ -30,10 +36,7 @@ import {
   recordToJson,
   unreadable,
 } from "./record-json.ts";
-import { type StreamOptions, streamOf } from "./record-stream.ts";
-import { Retries } from "./retries.ts";
 import { search, type SearchPages } from "./search.ts";
-import { describeTopic } from "./topic-admin.ts";
 
 /** What a table needs of a read, beyond the options of programs. */
 interface Demands {
@@ -134,13 +137,12 @@ export class WholeTopic {
   }
 
   async #ends(signal: AbortSignal): Promise<TopicEnds> {
-    const [{ partitions, topicEpoch }, topic] = await Promise.all([
+    const [{ partitions, lastErasures, topicEpoch }, topic] = await Promise.all([
       this.#offsets({ signal }, { isLinearizable: true }),
-      this.#name === DEFAULT_TOPIC
-        ? undefined
-        : describeTopic(this.#endpoint, this.#name, { signal }),
+      this.#name === DEFAULT_TOPIC ? undefined : describeTopic(this.#endpoint, this.#name, signal),
     ]);
-    return topicEndsOf(partitions, topicEpoch, topic);
+    const offsets = partitions.map((each, at) => ({ ...each, lastErasure: lastErasures[at] }));
+    return topicEndsOf(offsets, topicEpoch, topic);
   }
 
   /** Like `HttpLog.search`. The partitions are merged by the times of their records. */
@@ -173,14 +175,11 @@ export class WholeTopic {
   ): AsyncGenerator<ReadRecord, void, undefined> {
     const { follow = false, signal, limit = Infinity } = options;
     const { epoch, ends } = await this.#resolve(options, position, demands);
-    const retries = new Retries(
-      follow ? limits.followRetryAttemptsMax : this.#endpoint.attemptsMax,
-    );
+    const reconnects = new Reconnects(this.#endpoint, options);
     // A stream that ends must not end early because it reaches a server that is behind.
     let mustBeFresh =
       demands.isLinearizable === true || (!follow && this.#endpoint.hasAppendedTo(this.#name));
     for (let left = limit; left > 0; mustBeFresh = !follow) {
-      const beganMs = performance.now();
       const path = (): string =>
         `/v1/records?${this.#query}${epoch}&offset=${position.join(".")}&follow=${follow}&event_ids=false` +
         `${Number.isFinite(left) ? `&limit=${left}` : ""}${mustBeFresh ? "&linearizable=true" : ""}`;
@@ -201,17 +200,14 @@ export class WholeTopic {
           }
           position[partition] = offset + 1;
           left -= 1;
-          retries.reset();
+          reconnects.progressed();
           yield record;
         }
         if (left <= 0) return;
         if (lastId === LAST_OF_ALL) break;
         throw new ProglogError("UNAVAILABLE", "the server ended the stream");
       } catch (caught) {
-        const error = this.#endpoint.errorOf(caught, signal);
-        if (follow && (await this.#endpoint.wasQuiet(path(), beganMs, error, signal)))
-          retries.reset();
-        await retries.failed(error, signal);
+        await reconnects.failed(caught, path());
       }
     }
     // A linearizable read has waited for the transactions, and one from the end lacks nothing.
@@ -259,6 +255,7 @@ export class WholeTopic {
   ): Promise<{
     readonly partitions: Offsets[];
     readonly ends: PartitionEnds[];
+    readonly lastErasures: number[];
     readonly topicEpoch: number;
   }> {
     const time = timestampMs === undefined ? "" : `&timestamp_ms=${timestampMs}`;
@@ -274,6 +271,9 @@ export class WholeTopic {
         return {
           partitions: partitions.map((each: unknown) => offsetsFromJson(asObject(each))),
           ends: partitions.map((each: unknown) => endsFromJson(asObject(each))),
+          lastErasures: partitions.map((each: unknown) =>
+            Number(asObject(each)["last_erasure"] ?? 0),
+          ),
           topicEpoch: Number(topicEpoch),
         };
       },

@@ -5,17 +5,17 @@ import {
   asMeant,
   checkTopicName,
   DEFAULT_TOPIC,
+  invalid,
   parseMoment,
   ProglogError,
+  UINT32_MAX,
 } from "../base/index.ts";
 import { connect } from "../client/index.ts";
-import type { Client, Position, Topic } from "../client/index.ts";
+import type { Client, ClientTls, Position, Topic } from "../client/index.ts";
 import { CONNECTION_OPTIONS } from "./help.ts";
 import * as limits from "./limits.ts";
-import type { Context } from "./run.ts";
-import { addTlsOptions, tlsOf } from "./tls-options.ts";
-import type { TlsOptions } from "./tls-options.ts";
-import { variable } from "./user-input.ts";
+import type { CommonOptions, Context } from "./run.ts";
+import { pathVariable, typedPath, variable } from "./user-input.ts";
 
 /** Options for the connection to a server, without its address. */
 export interface ConnectionOptions extends TlsOptions {
@@ -27,8 +27,6 @@ export interface ClientOptions extends ConnectionOptions {
   readonly address?: string;
 }
 
-/** The largest number of a partition in gRPC. */
-export const UINT32_MAX: number = 2 ** 32 - 1;
 const ADDRESS = "127.0.0.1:8400";
 const TIMEOUT_SECONDS = 10;
 
@@ -58,11 +56,8 @@ export interface PartitionsChoice {
 export function addTopicArgument(command: Command, hint = ""): void {
   command
     .argument("[topic]", `name of the topic (default: ${DEFAULT_TOPIC})`, (text) => {
-      try {
-        return topicName(text);
-      } catch (error) {
-        throw new InvalidArgumentError(`${(error as Error).message}${hint}`);
-      }
+      asArgument(() => checkTopicName(text), hint);
+      return text;
     })
     .addOption(topicOption("the same as the argument"))
     .hook("preAction", () => {
@@ -111,43 +106,44 @@ export function formatOption(text: string, formats: readonly string[]): Option {
   });
 }
 
+/** Runs a check of the library. Commander prints its error as one of the command line. */
+export function asArgument<T>(read: () => T, hint = ""): T {
+  try {
+    return read();
+  } catch (error) {
+    throw new InvalidArgumentError(`${ProglogError.from(error).message}.${hint}`);
+  }
+}
+
 /** Rejects names that no topic can have. */
 export function topicName(text: string): string {
-  try {
-    checkTopicName(text);
-    return text;
-  } catch (error) {
-    throw new InvalidArgumentError(`${ProglogError.from(error).message}.`);
-  }
+  asArgument(() => checkTopicName(text));
+  return text;
 }
 
 /** The records of the chosen topic. */
 export function topicOf(client: Client, { topic, partition }: TopicChoice, create = false): Topic {
-  // The commands say in their own words that no partition means 0, so the client need not.
+  // An explicit 0 avoids the warning of the client: the commands print their own.
   if (topic !== undefined) return client.topic(topic, { partition: partition ?? 0, create });
   if (partition === undefined) return client;
   throw partitionAlone();
 }
 
 export function partitionAlone(): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", "--partition needs --topic");
+  return invalid("--partition needs --topic");
 }
 
 /** Rejects addresses that the client cannot use. */
 export function serverAddress(text: string): string {
   const address = asMeant(text);
-  try {
-    // Checks the address without connecting.
-    void connect(address).close();
-    return address;
-  } catch (error) {
-    throw new InvalidArgumentError(`${ProglogError.from(error).message}.`);
-  }
+  // Checks the address without connecting.
+  asArgument(() => void connect(address).close());
+  return address;
 }
 
 /**
  * The address from the flag, else from the variable, else the default. An empty variable counts as not set. An empty
- * flag is an error, because it comes from a script whose `"$LOG"` is not set, not from a user of the default.
+ * flag is an error, because it usually means that a variable of a script is not set.
  */
 export function addressOf({ env }: Context, options: ClientOptions): string {
   return options.address ?? variable(env, "PROGLOG_ADDRESS") ?? ADDRESS;
@@ -157,7 +153,11 @@ export function timeoutOption(): Option {
   return new Option("--timeout <seconds>", "seconds to wait for the answer of a server")
     .default(TIMEOUT_SECONDS)
     .helpGroup(CONNECTION_OPTIONS)
-    .argParser((text) => positive(text, "seconds"));
+    .argParser((text) => {
+      const seconds = Number(text);
+      if (Number.isFinite(seconds) && seconds > 0) return seconds;
+      throw new InvalidArgumentError("Give a number of seconds above 0.");
+    });
 }
 
 export function connectTo(context: Context, address: string, options: ConnectionOptions): Client {
@@ -185,12 +185,6 @@ export async function connectToFollow(
   return connect(address, { timeoutMs, retry, tls });
 }
 
-function positive(text: string, unit: string): number {
-  const number = Number(text);
-  if (Number.isFinite(number) && number > 0) return number;
-  throw new InvalidArgumentError(`Give a number of ${unit} above 0.`);
-}
-
 /** Parses a whole number of at least `least`, and at most `most`. */
 export function wholeNumber(
   least: number,
@@ -215,4 +209,47 @@ export function position(text: string): Position {
   const moment = parseMoment(text);
   if (moment !== undefined) return new Date(moment);
   throw new InvalidArgumentError(`Give ${POSITIONS}.`);
+}
+
+/** Files for TLS: the authority of the servers, and the client's own certificate. */
+export interface TlsOptions extends CommonOptions {
+  readonly tlsCaFile?: string;
+  readonly tlsCertFile?: string;
+  readonly tlsKeyFile?: string;
+  readonly tlsServerName?: string;
+}
+
+const TLS_FLAGS: Readonly<Record<string, string>> = {
+  "--tls-ca-file <file>":
+    "authority that signs the servers, in PEM; enables TLS (default: PROGLOG_TLS_CA_FILE)",
+  "--tls-cert-file <file>": "certificate of this client, in PEM (default: PROGLOG_TLS_CERT_FILE)",
+  "--tls-key-file <file>": "private key of --tls-cert-file, in PEM (default: PROGLOG_TLS_KEY_FILE)",
+  "--tls-server-name <name>":
+    "name in the server's certificate, if it differs from the address (default: PROGLOG_TLS_SERVER_NAME)",
+};
+
+export function addTlsOptions(command: Command): void {
+  for (const [flags, text] of Object.entries(TLS_FLAGS)) {
+    command.addOption(new Option(flags, text).helpGroup(CONNECTION_OPTIONS));
+  }
+}
+
+/** The files from flags, else from variables such as `PROGLOG_TLS_CA_FILE`. Undefined: plaintext. */
+export function tlsOf({ env }: Context, options: TlsOptions): ClientTls | undefined {
+  const file = (value: string | undefined, flag: string): string | undefined => {
+    if (value !== undefined) return given(typedPath(value, `--${flag}`));
+    return pathVariable(env, `PROGLOG_${flag.replaceAll("-", "_").toUpperCase()}`);
+  };
+  const serverName = options.tlsServerName ?? variable(env, "PROGLOG_TLS_SERVER_NAME");
+  const files = {
+    caFile: file(options.tlsCaFile, "tls-ca-file"),
+    certFile: file(options.tlsCertFile, "tls-cert-file"),
+    keyFile: file(options.tlsKeyFile, "tls-key-file"),
+  };
+  if (Object.values(files).every((file) => file === undefined)) return undefined;
+  return { ...files, serverName: given(serverName) };
+}
+
+function given(text: string | undefined): string | undefined {
+  return text === "" ? undefined : text;
 }

@@ -20,7 +20,7 @@ export async function consumeGroup(
   group: string,
   options: GroupChoice,
   format: RecordFormat,
-): Promise<undefined> {
+): Promise<void> {
   const { signal, out } = context;
   const { topic = DEFAULT_TOPIC, order, follow = false, limit = Infinity } = options;
   const print = printerOf(out, format, options.keySeparator, topic);
@@ -43,7 +43,7 @@ export async function consumeGroup(
       } else notice(context, error.message);
     },
   });
-  if (limit === 0) return undefined;
+  if (limit === 0) return;
   let printed = 0;
   for await (const record of consumer) {
     print(record, record.partition);
@@ -53,7 +53,6 @@ export async function consumeGroup(
   }
   if (failure !== undefined) throw failure;
   if (!follow) signal.throwIfAborted();
-  return undefined;
 }
 
 /** Also fails at once for a wrong address, for which a consumer would keep trying. */

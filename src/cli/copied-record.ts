@@ -5,9 +5,10 @@ import {
   ProglogError,
   recordBytes,
   replaceRecords,
+  stampBatch,
 } from "../base/index.ts";
 import type { RecordInput } from "../base/index.ts";
-import { encodeLz4 } from "../compression/index.ts";
+import { encodeLz4, openBatch } from "../compression/index.ts";
 import * as limits from "./limits.ts";
 import { noticeOnce } from "./output/notice.ts";
 import type { Context } from "./run.ts";
@@ -61,4 +62,36 @@ export function watchOrigins(context: Context): (line: Uint8Array, place: string
     );
     return true;
   };
+}
+
+/**
+ * The records of a batch from an offset on, as batches with consecutive offsets. Compaction leaves gaps within
+ * batches, and an append cannot have those.
+ */
+export async function splitAtGaps(batch: Uint8Array, from: number): Promise<Uint8Array[]> {
+  const runs: Uint8Array[] = [];
+  const builder = new BatchBuilder();
+  let next = from;
+  const finish = (): void => {
+    if (builder.count > 0) runs.push(builder.finish({ baseOffset: next - builder.count }));
+  };
+  const nowMs = Date.now();
+  const cursor = await openBatch(batch);
+  cursor.skipTo(from);
+  while (cursor.next()) {
+    const { offset } = cursor;
+    const record = toAppend(cursor.record());
+    const oversized = oversizedBatch(record, `the record at offset ${offset}`);
+    if (offset > next || oversized !== undefined) finish();
+    if (oversized !== undefined) {
+      stampBatch(oversized, offset, -1);
+      runs.push(oversized);
+    } else if (!builder.addChecked(record, nowMs)) {
+      finish();
+      builder.addChecked(record, nowMs);
+    }
+    next = offset + 1;
+  }
+  finish();
+  return runs;
 }

@@ -116,3 +116,14 @@ test("names with control characters are printed on one line, and can be given as
   const deleted = await group(server, "delete", ODD_NAME);
   assert.equal(deleted.stdout.split("\n").length, 2);
 });
+
+test("the deletion of a group says how long its dead letters are kept", async () => {
+  await using server = await startTestServer();
+  const client = server.client();
+  await client.createTopic("orders", { settings: { "retention.ms": "3600000" } });
+  await client.topic("orders").produce({ value: "a" });
+  const consumer = client.topic("orders").consumer("job", { follow: false, onError: () => {} });
+  await consumer.run((record) => record.reject("no"));
+  const { stdout, stderr } = await group(server, "delete", "job");
+  assert.match(stdout, /dead letters in orders\.job\.dead are kept for 14 days/, stderr);
+});

@@ -19,6 +19,8 @@ export const mirrorStreamsMax = 16;
 export const mirrorTurnsMax = 16;
 /** How often `mirror` looks for added partitions, and for new records in those without a stream. */
 export const mirrorPollMs = 500;
+/** How often `mirror` reads the end of the source, to show the lag. */
+export const mirrorLagMs = 1_000;
 
 /** How long the first request to an S3 server is repeated. Its address may be wrong. */
 export const firstContactMs = 5_000;

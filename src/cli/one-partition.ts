@@ -12,6 +12,7 @@ import {
 import type { ClientOptions, PartitionsChoice } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
 import type { Context } from "./run.ts";
+import { findTopic } from "./topic-shape.ts";
 
 export interface FoundPartition extends TopicPartition {
   /** Undefined if the client may not see it. */
@@ -60,9 +61,7 @@ async function lowestOffsets(
   await using client = connectTo(context, addressOf(context, options), options);
   try {
     if (topic === DEFAULT_TOPIC) return [(await client.offsets({ signal })).lowest];
-    // The name itself is the first one with this prefix.
-    for await (const { name, partitions } of client.topics({ prefix: topic, signal }))
-      return name === topic ? partitions.map(({ lowest }) => lowest) : undefined;
+    return (await findTopic(client, topic, signal))?.partitions.map(({ lowest }) => lowest);
   } catch (error) {
     // The command may work nevertheless: for example, it needs another permission.
     if (signal.aborted || !(error instanceof ProglogError)) throw error;

@@ -5,8 +5,8 @@ import { addressOf, type ClientOptions, connectTo } from "./client-options.ts";
 import * as limits from "./limits.ts";
 import { clientOf } from "./operator.ts";
 import { duration } from "./output/group-text.ts";
-import { namesInWords } from "./output/names.ts";
 import { notice } from "./output/notice.ts";
+import { namesInWords } from "./output/words.ts";
 import type { Context } from "./run.ts";
 
 /** A topic whose readers stop at open transactions. */

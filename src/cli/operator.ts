@@ -5,11 +5,10 @@ import { keyOf, SETTINGS } from "../agent/index.ts";
 import { isUnlimited, withNumericRetention, zeroKeepsAll } from "../base/index.ts";
 import { ClusterClient } from "../client/index.ts";
 import type { TopicSettings } from "../client/index.ts";
-import { addClientOptions, addressOf } from "./client-options.ts";
+import { addClientOptions, addressOf, tlsOf } from "./client-options.ts";
 import type { ClientOptions, TopicChoice } from "./client-options.ts";
 import { notice } from "./output/notice.ts";
 import type { CommonOptions, Context, Run } from "./run.ts";
-import { tlsOf } from "./tls-options.ts";
 
 /** The options of all commands of operators; each command has some of them. */
 export interface OperatorOptions extends ClientOptions, CommonOptions, TopicChoice {
@@ -35,10 +34,7 @@ export function addOperatorCommand(
   return made.option("--json", "print one JSON object").action(async (...args: unknown[]) => {
     const self = args.at(-1) as Command;
     const options = self.opts<OperatorOptions>();
-    await run(options, async (context) => {
-      await work(context, readRetention(context, options), self.args);
-      return undefined;
-    });
+    await run(options, (context) => work(context, readRetention(context, options), self.args));
   });
 }
 

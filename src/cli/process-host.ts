@@ -1,5 +1,6 @@
+import { closeSync, fstatSync, openSync } from "node:fs";
+import { Socket } from "node:net";
 import type { EndSignal, Host } from "./host.ts";
-import { onReaderGone } from "./output/reader-gone.ts";
 
 /** A part of Node's terminal streams that their types do not declare. */
 interface TerminalStream {
@@ -60,4 +61,38 @@ function ignoreStandardErrorFailures(): void {
 
 function ignore(): void {
   // A listener replaces the default action of a signal or an error.
+}
+
+/** The used part of Node's internal handle for TCP sockets. */
+interface TcpBinding {
+  readonly TCP: new (type: number) => { open(descriptor: number): number };
+  readonly constants: { readonly SOCKET: number };
+}
+
+/**
+ * Calls `listener` when the last reader of standard output has closed its end of the pipe, also while nothing is written.
+ * The result unsubscribes.
+ *
+ * Linux reports this by POLLERR (`man 2 poll`) for a watched descriptor. Node watches the write end of a pipe for reading
+ * only if it is opened as a socket; the read then fails. On other systems, and if Node does not allow this, a closed pipe
+ * is noticed at the next write.
+ */
+function onReaderGone(listener: () => void): () => void {
+  if (process.platform !== "linux" || !fstatSync(1).isFIFO()) return ignore;
+  let descriptor: number | undefined;
+  try {
+    const { binding } = process as unknown as { readonly binding: (name: string) => TcpBinding };
+    const { TCP, constants } = binding("tcp_wrap");
+    // A second descriptor of the same pipe, because Node already watches the first one.
+    descriptor = openSync("/proc/self/fd/1", "w");
+    const handle = new TCP(constants.SOCKET);
+    if (handle.open(descriptor) !== 0) throw new Error("the descriptor cannot be watched");
+    const options = { handle, readable: true, writable: false };
+    const socket = new Socket(options);
+    socket.on("error", listener).resume().unref();
+    return () => void socket.off("error", listener).on("error", ignore).destroy();
+  } catch {
+    if (descriptor !== undefined) closeSync(descriptor);
+    return ignore;
+  }
 }

@@ -1,11 +1,11 @@
 import type { Readable } from "node:stream";
-import { outOfRangeMessage, ProglogError } from "../base/index.ts";
+import { foregroundClock, outOfRangeMessage, ProglogError, within } from "../base/index.ts";
 import { EXIT, exitCodeOf } from "./exit-codes.ts";
 import type { EndSignal, Host } from "./host.ts";
 import * as limits from "./limits.ts";
-import { offsetsInWords } from "./output/offsets.ts";
 import { Output } from "./output/output.ts";
 import { Terminal } from "./output/terminal.ts";
+import { offsetsInWords } from "./output/words.ts";
 
 /** Options that all commands have. */
 export interface CommonOptions {
@@ -35,8 +35,8 @@ export interface Context {
   readonly exit: (code: number) => void;
 }
 
-/** The work of a command. Returns its exit code, or undefined for success. */
-export type Work = (context: Context) => Promise<number | undefined>;
+/** The work of a command. It can resolve to an exit code; without one, it has succeeded. */
+export type Work = (context: Context) => Promise<void> | Promise<number | undefined>;
 export type Run = (options: CommonOptions, work: Work) => Promise<void>;
 
 /** Two signals within this time count as one: npm forwards Ctrl-C to its child, which has already received it. */
@@ -88,7 +88,8 @@ async function outcomeOf(
     const context = { ...output, signal, json, env, pid, ownsProcess, stdin };
     const exitCode = await work(context);
     await out.flush();
-    return out.failure === undefined ? (exitCode ?? EXIT.done) : report(out.failure);
+    if (out.failure !== undefined) return report(out.failure);
+    return typeof exitCode === "number" ? exitCode : EXIT.done;
   } catch (caught) {
     await out.flush();
     if (out.failure !== undefined) return report(out.failure);
@@ -106,14 +107,10 @@ async function outcomeOf(
 async function finishStandardError(host: Host, exitCode: number): Promise<void> {
   const { stderr } = host;
   if (stderr.writableLength === 0) return;
-  let timer: NodeJS.Timeout | undefined;
-  const isOverdue = await new Promise<boolean>((resolve) => {
-    timer = setTimeout(resolve, limits.lastLinesTimeoutMs, true);
-    // The callback runs after all earlier writes, even if they failed.
-    stderr.write("", () => resolve(false));
-  });
-  clearTimeout(timer);
-  if (isOverdue) host.exit(exitCode);
+  // The callback runs after all earlier writes, even if they failed.
+  const written = new Promise<true>((resolve) => stderr.write("", () => resolve(true)));
+  if ((await within(foregroundClock, limits.lastLinesTimeoutMs, written)) !== true)
+    host.exit(exitCode);
 }
 
 /** Reasons of an aborted signal; work that throws its signal's reason throws one of them. */

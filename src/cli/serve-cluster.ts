@@ -1,10 +1,10 @@
 import * as path from "node:path";
 import { letHeapGrow, parseAddress, startAgent } from "../agent/index.ts";
 import type { Agent, AgentConfig, AgentOptions } from "../agent/index.ts";
-import { formatAddress } from "../base/index.ts";
+import { formatAddress, unlessAborted, untilAborted } from "../base/index.ts";
 import type { ProglogError } from "../base/index.ts";
 import type { Context } from "./run.ts";
-import { aborted, sayKafkaAddresses, sayVariables, suggest, untilSignal } from "./serve.ts";
+import { addressesOf, sayKafkaAddresses, sayVariables, suggest, untilSignal } from "./serve.ts";
 import type { ClientAccess } from "./serve.ts";
 import { version } from "./version.ts";
 
@@ -45,7 +45,7 @@ export async function serveCluster(
       announce(context, agents, config);
       if (first !== undefined && !isJson(context, config))
         suggest(context.terminal, first, config, access?.curl);
-      await aborted(context.signal);
+      await untilAborted(context.signal);
       if (!isJson(context, config))
         context.terminal.say("shutting down: running calls are completed");
     } finally {
@@ -120,39 +120,21 @@ function isJson({ json }: Context, { logFormat }: AgentConfig): boolean {
 async function untilVoters(agents: readonly Agent[], signal: AbortSignal): Promise<void> {
   const isComplete = ({ replica }: Agent): boolean =>
     replica.status.configuration.voters.length >= agents.length && replica.status.leader !== 0;
-  await new Promise<void>((resolve, reject) => {
-    const unsubscribe: (() => void)[] = [];
-    const end = (): void => {
-      for (const each of unsubscribe) each();
-      signal.removeEventListener("abort", abort);
-    };
-    const abort = (): void => {
-      end();
-      reject(signal.reason as Error);
-    };
+  const unsubscribe: (() => void)[] = [];
+  const complete = new Promise<void>((resolve) => {
     const check = (): void => {
-      if (!agents.every(isComplete)) return;
-      end();
-      resolve();
+      if (agents.every(isComplete)) resolve();
     };
-    if (signal.aborted) abort();
-    signal.addEventListener("abort", abort);
     for (const { replica } of agents) unsubscribe.push(replica.onChange(check));
     check();
   });
+  await unlessAborted(complete, signal).finally(() => unsubscribe.forEach((each) => each()));
 }
 
 function announce(context: Context, agents: readonly Agent[], config: AgentConfig): void {
   const { terminal, pid } = context;
   if (isJson(context, config)) {
-    const servers = agents.map((agent, at) => ({
-      name: devName(at),
-      rpc_address: agent.rpcAddress,
-      http_address: agent.httpAddress,
-      kafka_address: agent.kafkaAddress,
-      console_url: agent.consoleUrl,
-      gossip_address: agent.gossipAddress,
-    }));
+    const servers = agents.map((agent, at) => ({ name: devName(at), ...addressesOf(agent) }));
     const { dataDir } = config;
     terminal.json({ event: "ready", version: version(), servers, data_dir: dataDir, pid });
     return;

@@ -1,6 +1,6 @@
 import { letHeapGrow, startAgent } from "../agent/index.ts";
 import type { Agent, AgentConfig } from "../agent/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { ProglogError, untilAborted } from "../base/index.ts";
 import type { Terminal } from "./output/terminal.ts";
 import type { Context } from "./run.ts";
 import { version } from "./version.ts";
@@ -47,7 +47,10 @@ async function runServer(
   const options = { logs: context.stderr, version: version(), onFailure, signal, env };
   await using agent = await startAgent(settings, options);
   const isJson = settings.logFormat === "json";
-  if (!isJson) warnAndAnnounceAccess(terminal, config);
+  if (!isJson && config.fsync === "relaxed") {
+    terminal.warn("fsync is relaxed: acknowledged records can be lost when this machine stops");
+  }
+  if (!isJson) announceAccess(terminal, config);
   const announce = isJson ? announceInJson : announceInWords;
   if (access !== undefined) sayVariables(terminal, agent, access);
   const { readiness } = agent;
@@ -57,15 +60,14 @@ async function runServer(
   const end = AbortSignal.any([signal, closing.signal]);
   if (!readiness.ready) {
     announce(context, agent, readiness.reason);
-    await Promise.race([agent.whenReady, aborted(end)]);
+    await Promise.race([agent.whenReady, untilAborted(end)]);
   }
   if (!end.aborted) {
     announce(context, agent);
     if (!isJson) suggest(terminal, agent, config, access?.curl);
   }
-  await aborted(end);
-  if (settings.logFormat !== "json")
-    terminal.say("shutting down: running calls are completed, new ones are rejected");
+  await untilAborted(end);
+  if (!isJson) terminal.say("shutting down: running calls are completed, new ones are rejected");
 }
 
 /** Prints the variables that make the command line the client `root` of this server, and the same for a browser. */
@@ -81,13 +83,6 @@ export function sayVariables(
 /** The address for a client on this machine. Certificates have the name localhost, but not 0.0.0.0 or ::. */
 function local(address: string): string {
   return address.replace(/^(?:0\.0\.0\.0|\[::\]):/, "localhost:");
-}
-
-function warnAndAnnounceAccess(terminal: Terminal, config: AgentConfig): void {
-  if (config.fsync === "relaxed") {
-    terminal.warn("fsync is relaxed: acknowledged records can be lost when this machine stops");
-  }
-  announceAccess(terminal, config);
 }
 
 /**
@@ -106,13 +101,13 @@ function announceInWords({ terminal, pid }: Context, agent: Agent, waitsBecause?
 
 /**
  * Prints where Kafka clients connect. Scripts parse the line with `ready: `, so this is a line of its own, and comes
- * first: who waits for the other has both.
+ * first: a script that waits for `ready: ` then has both.
  */
 export function sayKafkaAddresses(terminal: Terminal, addresses: readonly string[]): void {
   terminal.say(`Kafka clients connect to ${addresses.join(",")}`);
 }
 
-/** Prints where the console is, and how to append and read a first record, if it is known how a client may do so. */
+/** Prints where the console is, and how to append and read a first record, unless the options that curl needs are unknown. */
 export function suggest(
   terminal: Terminal,
   { httpAddress, rpcAddress, kafkaAddress, consoleUrl }: Agent,
@@ -164,18 +159,24 @@ function announceAccess(terminal: Terminal, config: AgentConfig): void {
 }
 
 function announceInJson({ terminal, pid }: Context, agent: Agent, waitsBecause?: string): void {
-  const { rpcAddress, httpAddress, kafkaAddress, gossipAddress, dataDir } = agent;
-  const forClients = { rpc_address: rpcAddress, http_address: httpAddress };
-  const listens = { ...forClients, kafka_address: kafkaAddress, console_url: agent.consoleUrl };
-  const where = { ...listens, gossip_address: gossipAddress, data_dir: dataDir };
   const state =
     waitsBecause === undefined ? { event: "ready" } : { event: "started", reason: waitsBecause };
-  terminal.json({ ...state, version: version(), ...where, pid });
+  terminal.json({
+    ...state,
+    version: version(),
+    ...addressesOf(agent),
+    data_dir: agent.dataDir,
+    pid,
+  });
 }
 
-export async function aborted(signal: AbortSignal): Promise<void> {
-  if (signal.aborted) return;
-  await new Promise<void>((resolve) => {
-    signal.addEventListener("abort", () => resolve(), { once: true });
-  });
+/** The addresses of a server, as fields of a JSON line. */
+export function addressesOf(agent: Agent): object {
+  return {
+    rpc_address: agent.rpcAddress,
+    http_address: agent.httpAddress,
+    kafka_address: agent.kafkaAddress,
+    console_url: agent.consoleUrl,
+    gossip_address: agent.gossipAddress,
+  };
 }

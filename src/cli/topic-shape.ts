@@ -10,8 +10,8 @@ import {
 } from "../base/index.ts";
 import type { TopicInfo, TopicSettings } from "../base/index.ts";
 import type { Client, Topic } from "../client/index.ts";
-import { namesInWords } from "./output/names.ts";
 import { notice } from "./output/notice.ts";
+import { namesInWords } from "./output/words.ts";
 import type { Context } from "./run.ts";
 
 /** All that is needed to create a topic again. */
@@ -156,9 +156,4 @@ export function noticeOfAppendTimes(
   if (!hasAppendTimes(settings)) return;
   const text = `the target ${name} has message.timestamp.type=LogAppendTime, so records get the time of the copy: set CreateTime there to keep their times`;
   notice(context, text);
-}
-
-/** `partition 0`, `partitions 0 to 3`. */
-export function partitionsInWords(count: number): string {
-  return count === 1 ? "partition 0" : `partitions 0 to ${count - 1}`;
 }

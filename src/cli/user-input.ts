@@ -1,7 +1,7 @@
 /** Parses typed values of flags, arguments and variables: removes quotes and spaces, and expands `~`. */
 import { existsSync } from "node:fs";
 import { homedir } from "node:os";
-import { asMeant, pathAsMeant, ProglogError } from "../base/index.ts";
+import { asMeant, misconfigured, pathAsMeant, ProglogError } from "../base/index.ts";
 import type { Host } from "./host.ts";
 
 /** Parses a path. Throws `CONFIGURATION` with the flag or variable `name` if the text cannot be a path. */
@@ -9,7 +9,7 @@ export function typedPath(text: string, name = "the path"): string {
   try {
     return pathAsMeant(text, { home: homedir, exists: existsSync });
   } catch (cause) {
-    throw new ProglogError("CONFIGURATION", `${name}: ${ProglogError.from(cause).message}`);
+    throw misconfigured(`${name}: ${ProglogError.from(cause).message}`);
   }
 }
 

@@ -3,8 +3,8 @@ import {
   checkRecord,
   checkTopicName,
   encodeTexts,
+  invalid,
   type ProducerRecord,
-  ProglogError,
   type RecordInput,
 } from "../base/index.ts";
 import { notSent } from "./not-sent.ts";
@@ -77,7 +77,3 @@ export function checkRecords({ from, limit, minOffset, onIncomplete }: RecordsOp
 }
 
 const WORDS: readonly string[] = ["start", "end"];
-
-export function invalid(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message);
-}

@@ -1,8 +1,7 @@
 import type { ClientDuplexStream } from "@grpc/grpc-js";
 import { decodeBackupResponse, encodeBackupRequest } from "../api/index.ts";
 import type { BackupCursor, BackupRequest, BackupResponse, BackupState } from "../api/index.ts";
-import { ProglogError, Semaphore } from "../base/index.ts";
-import { abortError, onAbort } from "./abort.ts";
+import { abortError, misconfigured, onAbort, ProglogError, Semaphore } from "../base/index.ts";
 import { type Connection, decodeAnswer, serverOf } from "./connection/connection.ts";
 
 interface Session {
@@ -75,8 +74,7 @@ export class BackupReader {
     this.#clusterId ??= state.clusterId;
     if (state.clusterId === this.#clusterId) return state;
     this.close();
-    throw new ProglogError(
-      "CONFIGURATION",
+    throw misconfigured(
       "the address led to another cluster during the backup. Give the servers of one cluster",
     );
   }

@@ -1,5 +1,4 @@
-import { ProglogError, type Semaphore } from "../base/index.ts";
-import { unlessAborted } from "./abort.ts";
+import { ProglogError, type Semaphore, unlessAborted } from "../base/index.ts";
 import { notSent } from "./not-sent.ts";
 
 /**

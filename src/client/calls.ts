@@ -4,8 +4,8 @@ import {
   partitionKey,
   type RequestedTopic,
 } from "../api/index.ts";
-import { ProglogError, Semaphore } from "../base/index.ts";
-import { checkSignal } from "./abort.ts";
+import { checkSignal, ProglogError, Semaphore } from "../base/index.ts";
+import { laterEnd, type OwnEnd } from "../client-core/index.ts";
 import { timedOutInQueue, withinLimit } from "./call-limit.ts";
 import { type CallOptions, Connection } from "./connection/connection.ts";
 import { Consumers } from "./consume/consumers.ts";
@@ -20,12 +20,16 @@ interface AttemptOptions extends CallOptions {
   readonly isRepeatable: (error: ProglogError) => boolean;
   /** Limits how many calls run at once. */
   readonly turns: Semaphore;
+  /** For all attempts together. Default: `timeoutMs` of the client. */
+  readonly timeoutMs?: number;
 }
 
 /** What all topics of a client share. */
 export class Calls {
   readonly connection: Connection;
   readonly timeoutMs: number;
+  /** For a call that can read a whole topic. */
+  readonly slowTimeoutMs: number;
   readonly retry: RetryPolicy;
   readonly followRetry: RetryPolicy;
   readonly groups: ProduceGroups;
@@ -49,6 +53,7 @@ export class Calls {
     this.counts = new PartitionCounts(this);
     this.unnamed = new UnnamedPartitions(this.connection, this.counts);
     this.timeoutMs = Math.min(options.timeoutMs ?? limits.callTimeoutMs, limits.timerMsMax);
+    this.slowTimeoutMs = options.timeoutMs === undefined ? limits.erasureTimeoutMs : this.timeoutMs;
     this.retry = options.retry ?? DEFAULT_RETRY;
     this.followRetry = options.retry ?? FOLLOW_RETRY;
   }
@@ -71,11 +76,11 @@ export class Calls {
   }
 
   attempts<T>(
-    { signal, isRepeatable, turns }: AttemptOptions,
+    { signal, isRepeatable, turns, timeoutMs: totalMs = this.timeoutMs }: AttemptOptions,
     call: (timeoutMs: number) => Promise<T>,
   ): Promise<T> {
     checkSignal(signal);
-    const deadlineMs = performance.now() + this.timeoutMs;
+    const deadlineMs = performance.now() + totalMs;
     const [policy, budget] = [this.retry, this.budget];
     // A call that may be repeated has a shorter time limit for each attempt, so that an
     // unresponsive server does not use up the whole time.
@@ -127,23 +132,7 @@ export class Calls {
   }
 }
 
-/** How far a client has written to a partition. */
-export interface OwnEnd {
-  /** One past the highest acknowledged offset; 0: none. */
-  readonly next: number;
-  /** A topic that was created again has a higher epoch, and its offsets begin at 0. */
-  readonly topicEpoch?: number | undefined;
-}
-
 const NOTHING_WRITTEN: OwnEnd = { next: 0 };
-
-/** Answers can arrive in another order than that of their records. */
-function laterEnd(a: OwnEnd, b: OwnEnd): OwnEnd {
-  const { topicEpoch: epochOfA = 0 } = a;
-  const { topicEpoch: epochOfB = 0 } = b;
-  if (epochOfA === epochOfB) return a.next > b.next ? a : b;
-  return epochOfA > epochOfB ? a : b;
-}
 
 function checkTimeout(timeoutMs: number | undefined): void {
   if (timeoutMs === undefined || (typeof timeoutMs === "number" && timeoutMs >= 0)) return;

@@ -1,59 +1,50 @@
 import {
   decodeGetServersResponse,
-  decodeListTopicsResponse,
   encodeGetServersRequest,
-  encodeListTopicsRequest,
   type ServerListings,
-  type TopicPage,
 } from "../api/index.ts";
 import { ALL_PARTITIONS, reading, type ReclaimStatus, type TopicInfo } from "../base/index.ts";
+import { Admin, type TopicOptions, type WholeTopicOptions } from "../client-core/index.ts";
 import { checkTarget, ownTopic } from "./arguments.ts";
 import { Calls } from "./calls.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import type { ConnectOptions } from "./options.ts";
 import { type AppendResult, produceAll, type TopicAppend } from "./produce/produce-all.ts";
 import { Topic } from "./topic.ts";
-import {
-  changeTopic,
-  type ChangeTopicOptions,
-  createTopic,
-  type CreateTopicOptions,
-  deleteTopic,
-  describeTopic,
-} from "./topics/administration.ts";
+import { adminPorts, describeTopic, listTopics } from "./topics/administration.ts";
 import { WholeTopic } from "./topics/whole-topic.ts";
 import { warnOfUnknown } from "./warnings.ts";
 
 const CALL_OPTIONS: Readonly<Record<keyof CallOptions, true>> = { signal: true };
 const TOPIC_OPTIONS: Readonly<Record<keyof TopicOptions, true>> = { partition: true, create: true };
-const TOPICS_OPTIONS: Readonly<Record<keyof TopicsOptions, true>> = { prefix: true, signal: true };
-
-export interface TopicOptions {
-  /** Default: 0, with a warning if the topic has more. */
-  readonly partition?: number | undefined;
-  /** Appends create the topic if it does not exist, with one partition. */
-  readonly create?: boolean | undefined;
-}
-
-export interface WholeTopicOptions extends Omit<TopicOptions, "partition"> {
-  readonly partition: typeof ALL_PARTITIONS;
-}
 
 interface AnyTopicOptions extends Omit<TopicOptions, "partition"> {
   readonly partition?: number | typeof ALL_PARTITIONS | undefined;
 }
 
-export interface TopicsOptions extends CallOptions {
-  /** Only topics whose names begin with this. */
-  readonly prefix?: string | undefined;
-}
+/** A class has only one base class, so `Client` passes the methods of `Admin` on to one. */
+// oxlint-disable-next-line typescript/no-empty-object-type, @typescript-eslint/no-unsafe-declaration-merging -- the static block defines them
+export interface Client extends Pick<Admin, keyof Admin> {}
 
 /**
  * A connection to the servers of a log. Its own methods for records are those of the topic `default`,
  * or of the one that `connect` got as `topic`.
  */
+// oxlint-disable-next-line typescript/no-unsafe-declaration-merging -- see the interface
 export class Client extends Topic implements AsyncDisposable {
   readonly #calls: Calls;
+  readonly #admin: Admin;
+
+  static {
+    const methods = Object.getOwnPropertyDescriptors(Admin.prototype);
+    for (const [name, method] of Object.entries<PropertyDescriptor>(methods)) {
+      if (name === "constructor") continue;
+      function value(this: Client, ...given: unknown[]): unknown {
+        return Reflect.apply(method.value as () => unknown, this.#admin, given);
+      }
+      Object.defineProperty(this.prototype, name, { ...method, value });
+    }
+  }
 
   /** @private Use `connect`. */
   constructor(address: string, options: ConnectOptions) {
@@ -61,6 +52,7 @@ export class Client extends Topic implements AsyncDisposable {
     const calls = new Calls(address, options);
     super(calls, { log });
     this.#calls = calls;
+    this.#admin = new Admin(adminPorts(calls));
   }
 
   /** All partitions of a topic. The key of a record chooses its partition, as in Kafka. */
@@ -82,28 +74,6 @@ export class Client extends Topic implements AsyncDisposable {
   }
 
   /**
-   * Creates a topic. Rejects with `TOPIC_EXISTS`, unless `ifMissing` is set: `created` is then false,
-   * and the topic stays as it is. Needs the permission `administer` for the topic.
-   */
-  createTopic(
-    name: string,
-    options: CreateTopicOptions = {},
-  ): Promise<{ readonly created: boolean }> {
-    return reading(() => createTopic(this.#calls, name, options));
-  }
-
-  /** Adds partitions or changes settings. With more partitions, keys move and lose their order. */
-  changeTopic(name: string, options: ChangeTopicOptions): Promise<void> {
-    return reading(() => changeTopic(this.#calls, name, options));
-  }
-
-  /** Deletes a topic with its records. Rejects with `UNKNOWN_LOG` if it does not exist. */
-  deleteTopic(name: string, options: CallOptions = {}): Promise<void> {
-    warnOfUnknown("deleteTopic()", options, CALL_OPTIONS);
-    return reading(() => deleteTopic(this.#calls, name, options));
-  }
-
-  /**
    * A topic as `topics` lists it, so not `default`. Settings and offsets are those of one server, which
    * may be behind. Rejects with `UNKNOWN_LOG`.
    */
@@ -112,33 +82,12 @@ export class Client extends Topic implements AsyncDisposable {
     return reading(() => describeTopic(this.#calls, name, options));
   }
 
-  /** All topics that this client may use, except `default`, in the order of their names. */
-  async *topics(options: TopicsOptions = {}): AsyncGenerator<TopicInfo, void, undefined> {
-    warnOfUnknown("topics()", options, TOPICS_OPTIONS);
-    const { prefix = "" } = options;
-    for (let after = ""; ;) {
-      const request = encodeListTopicsRequest({ prefix, after, limit: 0 });
-      const page = await this.#listTopics(request, options);
-      yield* page.topics;
-      const last = page.topics.at(-1);
-      if (!page.more || last === undefined) return;
-      after = last.name;
-    }
-  }
-
   /** The removed records on the disk of the server that answers. */
   async reclaimStatus(options: CallOptions = {}): Promise<ReclaimStatus> {
     warnOfUnknown("reclaimStatus()", options, CALL_OPTIONS);
-    const request = encodeListTopicsRequest({ prefix: "", after: "", limit: 1 });
-    const page = await this.#listTopics(request, options);
+    const page = await listTopics(this.#calls, { prefix: "", after: "", limit: 1 }, options.signal);
     const { reclaimableBytes, reclaimedBytes, pendingErasures } = page;
     return { reclaimableBytes, reclaimedBytes, pendingErasures };
-  }
-
-  #listTopics(request: Buffer, options: CallOptions): Promise<TopicPage> {
-    return reading(() =>
-      this.#calls.read("ListTopics", request, decodeListTopicsResponse, options),
-    );
   }
 
   /**

@@ -1,6 +1,6 @@
 import { CONTROL_METHODS } from "../api/index.ts";
-import type { ControlMethodName, ControlRequest, ControlResponse } from "../api/index.ts";
 import { ProglogError, reading, unknownOptions, withFields } from "../base/index.ts";
+import type { ControlMethodName, ControlRequest, ControlResponse } from "../methods/index.ts";
 import { ownTopic } from "./arguments.ts";
 import { BackupReader } from "./backup-reader.ts";
 import { Connection } from "./connection/connection.ts";
@@ -8,7 +8,11 @@ import type { CallOptions } from "./connection/connection.ts";
 import * as limits from "./limits.ts";
 import type { ConnectOptions } from "./options.ts";
 
-const ERASE_FIELDS = { from: true, to: true, partition: true, log: true } as const;
+/** The methods that erase, with their fields. */
+const ERASURES: Partial<Record<ControlMethodName, Readonly<Record<string, true>>>> = {
+  EraseRecords: { from: true, to: true, partition: true, log: true },
+  EraseKey: { key: true, log: true },
+};
 
 /**
  * The operator's calls to a cluster, named as in `cluster/v1/cluster.proto`. They are never
@@ -18,12 +22,15 @@ export class ClusterClient implements AsyncDisposable {
   readonly #connection: Connection;
   readonly #log: string;
   readonly #timeoutMs: number;
+  /** An erasure can read a whole topic. */
+  readonly #erasureTimeoutMs: number;
 
   /** Connects at the first call. The address may be that of any server of the cluster. */
   constructor(address: string, options: ConnectOptions = {}) {
     this.#log = ownTopic(options);
     this.#connection = new Connection(address, options);
     this.#timeoutMs = options.timeoutMs ?? limits.callTimeoutMs;
+    this.#erasureTimeoutMs = options.timeoutMs ?? limits.erasureTimeoutMs;
   }
 
   /** Without `partitions`, a new topic gets one, and an existing one keeps its number. */
@@ -34,7 +41,7 @@ export class ClusterClient implements AsyncDisposable {
   ): Promise<ControlResponse<"SetTopic">>;
   /**
    * `log` in the request names the topic of retention and records; default: the option `topic`, else
-   * `default`. Throws `INVALID_ARGUMENT` if `EraseRecords` has an unknown field, because it could mean
+   * `default`. Throws `INVALID_ARGUMENT` if an erasure has an unknown field, because it could mean
    * another topic.
    */
   ask<Name extends ControlMethodName>(
@@ -48,11 +55,11 @@ export class ClusterClient implements AsyncDisposable {
     { signal }: CallOptions = {},
   ): Promise<ControlResponse<Name>> {
     const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
-    const problem =
-      name === "EraseRecords" ? unknownOptions("EraseRecords", request, ERASE_FIELDS) : undefined;
+    const fields = ERASURES[name];
+    const problem = fields && unknownOptions(name, request, fields);
     if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
     const bytes = encodeRequest(withFields(request, { log: request.log ?? this.#log }));
-    const timeoutMs = this.#timeoutMs;
+    const timeoutMs = fields === undefined ? this.#timeoutMs : this.#erasureTimeoutMs;
     return reading(() =>
       this.#connection.unary(name, bytes, decodeResponse, { signal, timeoutMs }),
     );

@@ -1,4 +1,4 @@
-import { ProglogError, unknownOptions, withFields } from "../base/index.ts";
+import { invalid, unknownOptions, withFields } from "../base/index.ts";
 import { Client } from "./client.ts";
 import { defaultAddress, defaultTls } from "./environment.ts";
 import type { ConnectOptions } from "./options.ts";
@@ -35,13 +35,10 @@ export function connect(...given: [(ConnectOptions | string)?, ConnectOptions?])
   }
   const own = (first ?? {}) as ConnectOptions;
   if (own instanceof URL) {
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
-      `the address must be a string such as "127.0.0.1:8400", not a URL object`,
-    );
+    throw invalid(`the address must be a string such as "127.0.0.1:8400", not a URL object`);
   }
   const problem = unknownOptions("connect()", own, OPTIONS);
-  if (problem !== undefined) throw new ProglogError("INVALID_ARGUMENT", problem);
+  if (problem !== undefined) throw invalid(problem);
   const hasSecurity = own.tls !== undefined || own.credentials !== undefined;
   return new Client(defaultAddress(), hasSecurity ? own : withFields(own, { tls: defaultTls() }));
 }

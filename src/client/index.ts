@@ -34,68 +34,85 @@
  * other servers of the cluster. It sends appends to the leader and reads to the followers, and
  * follows changes of the cluster. A plain gRPC channel can do the same with `proglog://host:port`.
  *
- * `topic.consumer(group)` is a worker whose progress the servers store (`base/consumer`), and
- * `topic.table()` has the last value of each key (`base/table`). There are no transactions.
+ * `topic.consumer(group)` is a worker whose progress the servers store (`client-core/worker`), and
+ * `topic.table()` has the last value of each key (`client-core/table`). There are no transactions.
  */
-export type {
-  ClusterMember,
-  ClusterStatus,
-  ControlMethodName,
-  ControlMethods,
-  Offsets,
-  RetentionSettings,
-  ServerListing,
-  ServerListings,
-} from "../api/index.ts";
+export type { Offsets, ServerListing, ServerListings } from "../api/index.ts";
+export type { ControlMethodName } from "../methods/index.ts";
 export { type ErrorCode, type ErrorDetails, ProglogError } from "../base/index.ts";
 export type {
+  ClientPermissions,
   ClosableStream,
+  ClusterMember,
+  ClusterStatus,
   CompactionRound,
-  Consumer,
-  ConsumerCloseOptions,
-  ConsumerErrorListener,
-  ConsumerOptions,
   ConsumerOrder,
   ConsumerStart,
-  DecodingTableOptions,
-  Delivery,
+  ControlMethods,
+  ErasedKey,
   GroupDetails,
   GroupKind,
   GroupLane,
   GroupMember,
+  GroupPage,
   GroupPartition,
   GroupPosition,
   GroupSummary,
   GroupTopic,
   HeldRange,
   IncompleteRead,
+  OpenTransactions,
   PartitionCompaction,
   PartitionInfo,
   ProducerRecord,
+  ReclaimStatus,
   RecordHeader,
   RecordInput,
-  ReclaimStatus,
+  RedriveGroupResponse as GroupRedrive,
+  ResetGroupResponse as GroupReset,
   ResetPartition,
-  RunOptions,
+  RetentionSettings,
   SearchBound,
   SearchField,
   SearchOptions,
   SearchPage,
+  ServerStatus,
+  TopicInfo,
+  TopicReaders,
+  TopicSettings,
+  TopicTotalsPage,
+  TruncatedTopic,
+} from "../base/index.ts";
+export type {
+  ChangeTopicOptions,
+  Consumer,
+  ConsumerCloseOptions,
+  ConsumerErrorListener,
+  ConsumerOptions,
+  CreateTopicOptions,
+  DecodingTableOptions,
+  Delivery,
+  GroupTopicOptions,
+  ListOptions as GroupsOptions,
+  ListOptions as TopicsOptions,
+  PageOptions,
+  PermissionsOptions,
+  Position,
+  ResetGroupOptions,
+  RunOptions,
+  SkipRecordOptions,
   Table,
   TableListener,
   TableOptions,
   TableRecord,
-  TopicInfo,
-  TopicSettings,
-} from "../base/index.ts";
-export { Client, type TopicOptions, type TopicsOptions, type WholeTopicOptions } from "./client.ts";
+  TopicOptions,
+  TopicRetention,
+  TransactionsOptions,
+  WholeTopicOptions,
+} from "../client-core/index.ts";
+export { Client } from "./client.ts";
 export type { Compression } from "./produce/compressor.ts";
 export type { AppendResult, TopicAppend } from "./produce/produce-all.ts";
-export type {
-  ChangeTopicOptions,
-  CreateTopicOptions,
-  TopicRetention,
-} from "./topics/administration.ts";
 export { type PartitionOffsets, WholeTopic } from "./topics/whole-topic.ts";
 export type { TopicStream } from "./consume/topic-stream.ts";
 export type { TypedDelivery } from "./typed/typed-consumer.ts";
@@ -108,7 +125,6 @@ export type { ClientTls } from "./connection/credentials.ts";
 export type {
   ConnectOptions,
   OffsetsOptions,
-  Position,
   ProduceAnswer,
   ProduceOptions,
   ReadOptions,

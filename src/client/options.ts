@@ -1,5 +1,5 @@
 import type { ChannelCredentials } from "@grpc/grpc-js";
-import type { IncompleteOptions } from "../base/index.ts";
+import type { Position, StreamOptions } from "../client-core/index.ts";
 import type { CallOptions } from "./connection/connection.ts";
 import type { ClientTls } from "./connection/credentials.ts";
 import type { RetryPolicy } from "./retry.ts";
@@ -58,28 +58,9 @@ export interface OffsetsOptions extends CallOptions, Pick<ReadOptions, "consiste
   readonly timestampMs?: number | undefined;
 }
 
-/**
- * An offset, the first record (`start`), the next new record (`end`), or the first record appended
- * at or after a time.
- */
-export type Position = number | "start" | "end" | Date;
-
-export interface RecordsOptions extends ReadOptions, IncompleteOptions {
+export interface RecordsOptions extends ReadOptions, StreamOptions {
   /** Default: `start`. */
   readonly from?: Position | undefined;
-  /**
-   * Continue with new records. Default: end at the record that is the last one at the time of the
-   * call, or before an open transaction. The read waits for that transaction only if it must include
-   * records behind it: see `consistency` and `minOffset`.
-   */
-  readonly follow?: boolean | undefined;
-  /** End after this number of records. */
-  readonly limit?: number | undefined;
-  /**
-   * Ends the stream like `close()`: a loop ends without an exception. If `signal` is aborted
-   * instead, the loop throws.
-   */
-  readonly closeSignal?: AbortSignal | undefined;
 }
 
 export interface TopicRecordsOptions extends Omit<RecordsOptions, "from" | "minOffset"> {

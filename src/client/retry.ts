@@ -1,5 +1,4 @@
-import { ProglogError } from "../base/index.ts";
-import { onAbort } from "./abort.ts";
+import { backoffMs, pause, ProglogError } from "../base/index.ts";
 import * as limits from "./limits.ts";
 
 /** How a client retries. */
@@ -65,8 +64,7 @@ export class Backoff {
     const { delayMsMin, delayMsMax } = this.#policy;
     const longestMs =
       code === "NOT_LEADER" ? Math.min(delayMsMax, limits.leaderRetryDelayMsMax) : delayMsMax;
-    const delayMs = delayMsMin * 2 ** Math.min(Math.max(0, this.#failures - 1), 30);
-    return Math.min(longestMs, delayMs) * (1 - Math.random() / 2);
+    return backoffMs(this.#failures, delayMsMin, longestMs) * (1 - Math.random() / 2);
   }
 
   /** Waits for that delay; rejects if the signal is aborted. */
@@ -124,6 +122,8 @@ export async function beforeRetry(
   const pauseMs = Math.max(backoff.pauseMs(error), budget.take(performance.now()));
   if (performance.now() + pauseMs + limits.attemptTimeMsMin > deadlineMs) throw error;
   await waitFor(pauseMs, error, signal);
+  // The timer of a busy process fires late. An attempt without time would hide the real error.
+  if (performance.now() + limits.attemptTimeMsMin > deadlineMs) throw error;
 }
 
 /** Whether an append may be repeated: it certainly appended nothing. */
@@ -144,17 +144,7 @@ function endedAfter(last: ProglogError, aborted: ProglogError): ProglogError {
 function waitFor(ms: number, last: ProglogError, signal: AbortSignal | undefined): Promise<void> {
   // An attempt that the caller aborted has already failed with that reason.
   if (signal?.aborted) return Promise.reject(last);
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(
-      () => {
-        release();
-        resolve();
-      },
-      Math.min(ms, limits.timerMsMax),
-    );
-    const release = onAbort(signal, (error) => {
-      clearTimeout(timer);
-      reject(endedAfter(last, error));
-    });
+  return pause(ms, signal).catch((error: unknown) => {
+    throw endedAfter(last, error as ProglogError);
   });
 }

@@ -9,20 +9,21 @@ import {
 import {
   batchBaseOffset,
   batchEndOffset,
-  closable,
+  checkSignal,
   type ClosableStream,
+  DEFAULT_TOPIC,
+  type ProducerRecord,
+  type SearchOptions,
+  withFields,
+} from "../base/index.ts";
+import {
   type Consumer,
   type ConsumerOptions,
   type DecodingTableOptions,
-  DEFAULT_TOPIC,
-  type ProducerRecord,
-  readError,
-  type SearchOptions,
+  streamOf,
   type Table,
   type TableOptions,
-  withFields,
-} from "../base/index.ts";
-import { checkSignal, onAbort } from "./abort.ts";
+} from "../client-core/index.ts";
 import { checkAppend } from "./arguments.ts";
 import type { Calls } from "./calls.ts";
 import { PartitionReader } from "./consume/partition-reader.ts";
@@ -171,8 +172,7 @@ export class Topic {
    */
   batches(options: RecordsOptions = {}): ClosableStream<readonly Uint8Array[]> {
     warnOfUnknown("batches()", options, RECORDS_OPTIONS);
-    const stop = new AbortController();
-    return closable(this.#batches(options, stop), () => stop.abort());
+    return streamOf(options, (signal) => this.#batches(options, signal));
   }
 
   /**
@@ -235,20 +235,9 @@ export class Topic {
     return this.#reader().offsets(options);
   }
 
-  /** Ends at the end of the range, on `stop`, or on one of the caller's signals. */
-  async *#batches(options: RecordsOptions, stop: AbortController): BatchSource {
-    const forget = onAbort(options.signal, (error) => stop.abort(error));
-    const forgetClose = onAbort(options.closeSignal, () => stop.abort());
-    try {
-      const reader = this.#reader();
-      yield* reader.batches(await reader.resolve(withFields(options, { signal: stop.signal })));
-    } catch (error) {
-      const isReturned = stop.signal.aborted && options.signal?.aborted !== true;
-      if (!isReturned) throw readError(error);
-    } finally {
-      forget();
-      forgetClose();
-    }
+  async *#batches(options: RecordsOptions, signal: AbortSignal): BatchSource {
+    const reader = this.#reader();
+    yield* reader.batches(await reader.resolve(withFields(options, { signal })));
   }
 
   async *#messages(options: RecordsOptions, signal: AbortSignal): MessageSource {

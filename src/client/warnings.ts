@@ -9,7 +9,7 @@ export function processWarnings(): Warnings {
   return new Warnings(warn);
 }
 
-const warnings = processWarnings();
+export const warnings: Warnings = processWarnings();
 /** Apart from the others, so that records with ever new fields do not use up their limit. */
 const fieldWarnings = processWarnings();
 

@@ -20,7 +20,9 @@ const turns: Semaphore = new Semaphore(limits.inflationsMax);
 const SHORT_BLOCK_BYTES_MAX = 4 * 1024;
 const SHORT_RESULT_BYTES_MAX = 256 * 1024;
 
-let zstd: { inflateZstd(block: Uint8Array, bytesMax: number): Promise<Uint8Array> } | undefined;
+let zstd:
+  | { inflateZstd(block: Uint8Array, bytesMax: number, subject?: string): Promise<Uint8Array> }
+  | undefined;
 
 const LZ_DECODERS: ReadonlyMap<number, LzDecoder> = new Map([
   [BATCH_CODEC.snappy, decodeSnappy],
@@ -48,21 +50,21 @@ export function inflateBounded(
 /**
  * Decompresses the records of a batch in pieces of `limits.inflatedPieceBytes`, without blocking the
  * event loop: in another thread, or piece by piece. At most `limits.inflationsMax` blocks are
- * decompressed at once in this process; the others wait in order. Rejects with the errors of
+ * decompressed at once in this process; the others wait for their turn. Rejects with the errors of
  * `inflateBounded`, or with the error that `take` throws.
  */
 export async function inflateInPieces(
   block: Uint8Array,
-  { bytesMax, take, codec = BATCH_CODEC.gzip }: InflateInPiecesOptions,
+  { bytesMax, take, codec = BATCH_CODEC.gzip, subject }: InflateInPiecesOptions,
 ): Promise<void> {
   await turns.run(async () => {
     if (codec === BATCH_CODEC.gzip) return gunzipInPool(block, bytesMax, take);
-    const whole = await decode(block, bytesMax, codec);
+    const whole = await decode(block, bytesMax, codec, subject);
     for (let at = 0; at < whole.length; at += limits.inflatedPieceBytes) {
       if (at > 0) await nextTurn();
       take(whole.subarray(at, at + limits.inflatedPieceBytes));
     }
-  });
+  }, subject);
 }
 
 /** The same, with the result as one array. */
@@ -70,6 +72,7 @@ export async function inflateWhole(
   block: Uint8Array,
   bytesMax: number,
   codec: number = BATCH_CODEC.gzip,
+  subject?: string,
 ): Promise<Uint8Array> {
   const isShort = codec === BATCH_CODEC.gzip && block.length <= SHORT_BLOCK_BYTES_MAX;
   if (isShort && claimedInflatedBytes(block) <= SHORT_RESULT_BYTES_MAX) {
@@ -80,13 +83,18 @@ export async function inflateWhole(
       // The claimed size may be wrong. If the block is invalid, the error is thrown again.
     }
   }
-  return turns.run(() => decode(block, bytesMax, codec));
+  return turns.run(() => decode(block, bytesMax, codec, subject), subject);
 }
 
-async function decode(block: Uint8Array, bytesMax: number, codec: number): Promise<Uint8Array> {
+async function decode(
+  block: Uint8Array,
+  bytesMax: number,
+  codec: number,
+  subject?: string,
+): Promise<Uint8Array> {
   if (codec === BATCH_CODEC.zstd) {
     zstd ??= await import("./zstd.ts");
-    return zstd.inflateZstd(block, bytesMax);
+    return zstd.inflateZstd(block, bytesMax, subject);
   }
   const output = new LzOutput(bytesMax);
   if (codec === BATCH_CODEC.gzip) {

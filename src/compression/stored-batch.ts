@@ -35,10 +35,11 @@ export interface InflatedBatch {
 export async function inflateBatch(
   batch: Uint8Array,
   bytesMax: number = limits.readableBatchBytesMax,
+  subject?: string,
 ): Promise<InflatedBatch> {
   try {
     const block = batch.subarray(BATCH_OVERHEAD_BYTES);
-    const records = await inflateWhole(block, bytesMax, batchCodec(batch));
+    const records = await inflateWhole(block, bytesMax, batchCodec(batch), subject);
     const cursor = cursorIn(batch, records);
     let hasOversizedRecord = false;
     for (let pauseAt = records.length - limits.inflatedPieceBytes; cursor.next();) {
@@ -54,9 +55,12 @@ export async function inflateBatch(
 }
 
 /** Like `inflateBatch`, but undefined for a batch beyond `limits.smallInflatedBytesMax`. */
-export async function inflateSmallBatch(batch: Uint8Array): Promise<InflatedBatch | undefined> {
+export async function inflateSmallBatch(
+  batch: Uint8Array,
+  subject?: string,
+): Promise<InflatedBatch | undefined> {
   try {
-    return await inflateBatch(batch, limits.smallInflatedBytesMax);
+    return await inflateBatch(batch, limits.smallInflatedBytesMax, subject);
   } catch (caught) {
     if (isUnreadable(caught) && caught.code === "BATCH_TOO_LARGE") return undefined;
     throw caught;

@@ -50,7 +50,11 @@ const workerTurns = new Semaphore(1);
 let idle: { readonly worker: Worker; readonly timer: NodeJS.Timeout } | undefined;
 
 /** Rejects with `BATCH_TOO_LARGE` beyond `bytesMax`, and with `CORRUPT_BATCH`. */
-export async function inflateZstd(block: Uint8Array, bytesMax: number): Promise<Uint8Array> {
+export async function inflateZstd(
+  block: Uint8Array,
+  bytesMax: number,
+  subject?: string,
+): Promise<Uint8Array> {
   const size = measureZstdFrames(block);
   if (size.bytesMin > bytesMax) throw tooLarge(bytesMax);
   const roomBytes = Math.min(size.bytesMax, bytesMax);
@@ -62,7 +66,7 @@ export async function inflateZstd(block: Uint8Array, bytesMax: number): Promise<
     content = decoder.decode(frames, Math.min(roomBytes, limits.zstdInlineBytesMax) + 1);
   }
   if (content.length === 0 && roomBytes > limits.zstdInlineBytesMax) {
-    content = await workerTurns.run(() => decodeInWorker(frames, roomBytes + 1));
+    content = await workerTurns.run(() => decodeInWorker(frames, roomBytes + 1), subject);
   }
   if (content.length > 0) return content.subarray(0, -1);
   // Frames that may be too large may also be damaged. The decoder does not tell which.

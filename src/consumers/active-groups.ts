@@ -1,6 +1,10 @@
+import { Quota } from "../base/index.ts";
 import type { Dispatcher, Group } from "../dispatch/index.ts";
+import { topicDeleted } from "../service/index.ts";
 import type { Call } from "./call.ts";
-import { GroupRecords, topicDeleted } from "./group-records.ts";
+import { DeadTopics } from "./dead-topics.ts";
+import { GoneFronts } from "./gone-fronts.ts";
+import { GroupRecords } from "./group-records.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { Polls } from "./polls.ts";
@@ -12,7 +16,7 @@ export interface ActiveGroup {
   /** The time of each worker's latest call; the oldest first. */
   readonly workers: Map<string, number>;
   usedAtMs: number;
-  /** When the topic for dead letters may be created again; Infinity while it is being created. */
+  /** When the topic for dead letters may be prepared again; Infinity while that is in progress. */
   createAtMs: number;
   /** The latest poll that waits on a follower, until its worker calls again. */
   heldPoll: { readonly worker: string; readonly untilMs: number } | undefined;
@@ -23,21 +27,26 @@ export class ActiveGroups {
   readonly core: Dispatcher;
   readonly polls: Polls = new Polls();
   readonly cache: RecordCache;
+  readonly deadTopics: DeadTopics;
   readonly deps: Dependencies;
   /** Asks for a round. */
   readonly onChange: () => void;
   readonly #active = new Map<Group, ActiveGroup>();
-  #workersCount = 0;
+  /** The listed workers, by the owners of their groups. */
+  readonly #listed = new Quota(limits.workersListedMax);
+  readonly #gone = new WeakMap<Group, GoneFronts>();
 
   constructor(core: Dispatcher, deps: Dependencies, onChange: () => void) {
     this.core = core;
     this.deps = deps;
     this.onChange = onChange;
     this.cache = new RecordCache(deps);
+    this.deadTopics = new DeadTopics(core, deps);
   }
 
+  /** Whether a sweep has nothing to look at. */
   get isEmpty(): boolean {
-    return this.#active.size === 0;
+    return this.#active.size === 0 && this.core.context.timers.firstAtMs === Infinity;
   }
 
   peek(group: Group): ActiveGroup | undefined {
@@ -62,12 +71,12 @@ export class ActiveGroups {
       active.heldPoll = { worker, untilMs: usedAtMs + Math.min(heldMs, limits.heldPollKnownMs) };
     } else if (active.heldPoll?.worker === worker) active.heldPoll = undefined;
     const wasListed = workers.delete(worker);
-    if (wasListed) this.#workersCount -= 1;
+    if (wasListed) this.#listed.add(group.owner, -1);
     // A closing worker ends its poll by a call without results, and may then report its last ones.
     if (maxLeases === 0 && (!wasListed || request.results.length === 0)) return;
-    if (worker === "" || this.#workersCount >= limits.workersListedMax) return;
+    if (worker === "" || !this.#listed.admits(group.owner, 1)) return;
     workers.set(worker, usedAtMs);
-    this.#workersCount += 1;
+    this.#listed.add(group.owner, 1);
   }
 
   /** The polls that wait here, and one more if some wait on followers. */
@@ -117,18 +126,41 @@ export class ActiveGroups {
   delete(group: Group): void {
     this.#forget(group);
     this.core.delete(group);
+    this.deadTopics.follow(group);
+  }
+
+  /** Wakes the groups that may wait for a record which no longer exists. Call it within a round. */
+  findGone(): void {
+    for (const group of this.core.all()) {
+      if (group.laneCount > 0 && this.#goneIn(group).find(group.sources)) group.wake();
+    }
+  }
+
+  /** Frees the lanes of such records, and returns the number of steps. Call it after `refresh`. */
+  freeGone(group: Group): number {
+    const gone = group.laneCount === 0 ? undefined : this.#goneIn(group);
+    if (gone?.find(group.sources) !== true) return 0;
+    return gone.free(this.use(group).records.of);
+  }
+
+  #goneIn(group: Group): GoneFronts {
+    const gone = this.#gone.get(group) ?? new GoneFronts(this.deps.topics);
+    this.#gone.set(group, gone);
+    return gone;
   }
 
   /** Topics do not report their deletion or their new partitions. Call it within a round. */
   sweep(nowMs: number): void {
     const { core, polls } = this;
     for (const group of core.all()) if (core.context.changes.hasRoom) this.refresh(group);
+    this.deadTopics.sweep();
+    this.findGone();
     const sinceMs = nowMs - limits.workerListedMs;
     for (const [group, { records, workers, usedAtMs }] of this.#active) {
       for (const [worker, atMs] of workers) {
         if (atMs > sinceMs) break;
         workers.delete(worker);
-        this.#workersCount -= 1;
+        this.#listed.add(group.owner, -1);
       }
       if (polls.of(group).size > 0) {
         const count = this.deps.topics.withId(group.topicId)?.partitionCount ?? 0;
@@ -146,7 +178,7 @@ export class ActiveGroups {
   #forget(group: Group): void {
     const active = this.#active.get(group);
     active?.records.unwatch();
-    this.#workersCount -= active?.workers.size ?? 0;
+    this.#listed.add(group.owner, -(active?.workers.size ?? 0));
     this.#active.delete(group);
   }
 }

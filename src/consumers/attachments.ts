@@ -8,6 +8,7 @@ import {
   partitionOfKey,
   ProglogError,
   recordSize,
+  rejected,
   unknownPartition,
   unknownTopic,
 } from "../base/index.ts";
@@ -21,21 +22,33 @@ import type {
 import type { Changes } from "../dispatch/index.ts";
 import type { Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
-import { checkRange, exceedsCall, invalid } from "./request.ts";
+import { checkRange, exceedsCall } from "./request.ts";
 
 export interface Attachment extends AppendTarget {
   readonly record: RecordInput;
 }
 
 export class Attachments {
+  /** Something has to wait for the change of a topic. */
+  awaitsChange = false;
   readonly #changes: Changes;
+  readonly #topics: Topics;
   readonly #batches = new Map<string, { to: AppendTarget; records: RecordInput[] }>();
 
-  constructor(changes: Changes) {
+  constructor(changes: Changes, topics: Topics) {
+    this.#topics = topics;
     this.#changes = changes;
   }
 
+  /**
+   * Whether they can be in this entry. While their topic is being deleted or enlarged, they cannot: the log
+   * would refuse the entry, which is that of all groups.
+   */
   fit(attachments: readonly Attachment[]): boolean {
+    if (attachments.some(({ topic }) => this.#topics.isChanging?.(topic) === true)) {
+      this.awaitsChange = true;
+      return false;
+    }
     const { bytes, attachedBytes } = this.#changes;
     return bytes + attachedBytes + entryBytesOf(attachments) <= limits.attachedEntryBytesMax;
   }
@@ -91,9 +104,9 @@ export function placeOutputs(
 function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachment {
   const { topic, record } = output;
   if (topic === DEFAULT_TOPIC || topic === "") {
-    throw invalid(`the topic "${DEFAULT_TOPIC}" cannot take outputs: use another topic`);
+    throw rejected(`the topic "${DEFAULT_TOPIC}" cannot take outputs: use another topic`);
   }
-  if (isInternalName(topic)) throw invalid(`the topic "${topic}" is internal`);
+  if (isInternalName(topic)) throw rejected(`the topic "${topic}" is internal`);
   checkTopicName(topic);
   checkRecord(record);
   const count = topics.named(topic)?.partitionCount;
@@ -103,7 +116,7 @@ function placeOutput(topics: Topics, output: WorkOutput, turn: number): Attachme
     output.partition ?? (key === undefined ? turn % count : partitionOfKey(key, count));
   checkRange("its partition", partition, 0, Number.MAX_SAFE_INTEGER);
   if (partition >= count) throw unknownPartition({ topic, partition }, count);
-  // The leader may have decided a change of the topic that is not committed yet.
+  // The log checks the number again, so that no mistake puts a key into the wrong partition.
   const isByKey = output.partition === undefined && key !== undefined;
   return isByKey
     ? { topic, partition, partitionCount: count, record }

@@ -4,13 +4,14 @@ import {
   batchBaseOffset,
   batchEndOffset,
   concatBytes,
+  hashBytes,
   isEmptiedBatch,
   readBatchHeader,
   RecordCursor,
 } from "../base/index.ts";
 import type { BatchHeader, LeasedRecord } from "../base/index.ts";
 import { cursorIn } from "../compression/index.ts";
-import { hashBytes, indexAt, NO_KEY } from "../dispatch/index.ts";
+import { indexAt, NO_KEY } from "../dispatch/index.ts";
 import type { Found, KeyRange } from "../dispatch/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import * as limits from "./limits.ts";

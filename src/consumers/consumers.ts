@@ -1,17 +1,30 @@
-import { ProglogError, systemRandom, topicEpochOf, unknownTopic } from "../base/index.ts";
+import {
+  backoffMs,
+  CONSUMERS_TOPIC,
+  ProglogError,
+  systemRandom,
+  topicEpochOf,
+  unknownTopic,
+} from "../base/index.ts";
 import type { TopicState, WorkRequest, WorkResponse } from "../base/index.ts";
 import { inflateBatch } from "../compression/index.ts";
 import { LANE_LIMITS } from "../dispatch/index.ts";
-import { failureOf, processMeter } from "../service/index.ts";
-import type { ConsumerControl, ConsumerTable, WorkCaller } from "../service/index.ts";
-import { topicDeleted } from "./group-records.ts";
+import { failureOf, LeaderState, processMeter, topicDeleted } from "../service/index.ts";
+import type {
+  ConsumerControl,
+  ConsumerTable,
+  LeaderSession,
+  Recovery,
+  WorkCaller,
+  WorkControl,
+} from "../service/index.ts";
 import { Leadership, notLeader } from "./leadership.ts";
 import * as limits from "./limits.ts";
 import type { ConsumersOptions, Dependencies } from "./options.ts";
 import { checkWorkRequest, pollOf } from "./request.ts";
 import { createsGroup } from "./round.ts";
 import { cursorsOf } from "./start.ts";
-import { StateLog } from "./state-log.ts";
+import { isDamage, StateLog } from "./state-log.ts";
 import { Table } from "./table.ts";
 
 interface Loaded {
@@ -19,55 +32,59 @@ interface Loaded {
   readonly table: Table;
 }
 
-/** One reading of the stored groups in a term, and their use. */
-interface Session {
-  readonly term: number;
-  readonly over: AbortController;
-  /** Called when the groups are read, or cannot be. */
-  readonly waiters: Set<(outcome: Loaded | ProglogError) => void>;
-  loaded: Loaded | undefined;
-}
-
 /** The consumers of a cluster, while this server leads it. */
-export class Consumers implements ConsumerControl {
+export class Consumers implements ConsumerControl, WorkControl {
   readonly #deps: Dependencies;
-  readonly #unsubscribe: () => void;
-  #session: Session | undefined;
+  readonly #state: LeaderState<Loaded>;
   /** Failures since the latest commit. They delay the next append, so that a full disk causes no loop. */
   #failures = 0;
   #notBeforeMs = 0;
   #lastFailure = "";
-  #isClosed = false;
+  /** Why the latest reading in this term has failed for good, and the id of the topic that it has read. */
+  #damage: { readonly error: ProglogError; readonly topicId: number | undefined } | undefined;
 
   constructor(options: ConsumersOptions) {
     this.#deps = {
-      topics: options.topics,
-      deleteBefore: options.deleteBefore,
-      onLeaderChange: options.onLeaderChange,
-      isKafkaGroup: options.isKafkaGroup,
-      clock: options.clock,
-      observer: options.observer,
+      ...options,
       random: options.random ?? systemRandom,
       schedule: options.schedule ?? ((task) => void setImmediate(task)),
       inflate: options.inflate ?? inflateBatch,
       meter: options.meter ?? processMeter(),
       laneLimits: options.laneLimits ?? LANE_LIMITS,
     };
-    this.#unsubscribe = options.onLeaderChange(() => this.#follow());
-    this.#follow();
+    // An alert needs a value to compare.
+    options.observer.gauge("consumer_state_damaged", 0);
+    this.#state = new LeaderState({
+      ...options,
+      notLeader,
+      load: (session) => this.#load(session),
+      onFailure: (caught, session) => this.#recoveryFrom(failureOf(caught), session),
+      onEnd: (error, session) => {
+        if (!session.isLeading()) this.#setDamage(undefined);
+        session.state?.leadership.close(error);
+      },
+    });
+    this.#state.follow();
   }
 
   get table(): ConsumerTable | undefined {
     return this.#current?.table;
   }
 
+  get damage(): ProglogError | undefined {
+    const { topics } = this.#deps;
+    const isCurrent =
+      topics.isLeading && topics.named(CONSUMERS_TOPIC)?.id === this.#damage?.topicId;
+    return isCurrent ? this.#damage?.error : undefined;
+  }
+
   async loaded(signal?: AbortSignal): Promise<ConsumerTable> {
-    return (this.#current ?? (await this.#awaitLoad(signal))).table;
+    return (this.#current ?? (await this.#state.loaded(signal))).table;
   }
 
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
     checkWorkRequest(request);
-    const { leadership, table } = this.#current ?? (await this.#awaitLoad(caller.signal));
+    const { leadership, table } = this.#current ?? (await this.#state.loaded(caller.signal));
     const topic = this.#topicOf(request);
     const submit = (cursors: readonly number[] | undefined): Promise<WorkResponse> =>
       new Promise((resolve, reject) => {
@@ -99,6 +116,8 @@ export class Consumers implements ConsumerControl {
       if (!table.isStored(request.group) && (await isKafkaGroup(request.group))) {
         throw takenByKafka(request.group);
       }
+      const group = { name: request.group, topic: request.topic, owner: caller.subject };
+      await leadership.groups.deadTopics.checkNew(group, caller.signal);
       return await submit(cursors);
     } finally {
       release();
@@ -111,22 +130,29 @@ export class Consumers implements ConsumerControl {
    */
   async rewrite(): Promise<boolean> {
     try {
-      return await (this.#current ?? (await this.#awaitLoad(undefined))).leadership.rewrite();
+      return await (this.#current ?? (await this.#state.loaded())).leadership.rewrite();
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       return false;
     }
   }
 
+  /**
+   * Frees the keys of erased records. Resolves when no entry that was decided before the call, and so no
+   * copy of such a record, is uncommitted.
+   */
+  async settle(): Promise<void> {
+    const { leadership } = this.#current ?? (await this.#state.loaded());
+    await leadership.command(() => leadership.groups.findGone());
+  }
+
   /** Rejects the calls that wait. Their workers continue with the next leader. */
   close(): void {
-    this.#isClosed = true;
-    this.#unsubscribe();
-    this.#end(notLeader());
+    this.#state.close();
   }
 
   get #current(): Loaded | undefined {
-    return this.#deps.topics.isLeading ? this.#session?.loaded : undefined;
+    return this.#deps.topics.isLeading ? this.#state.current : undefined;
   }
 
   #topicOf({ topic: name, topicEpoch }: WorkRequest): TopicState {
@@ -140,101 +166,54 @@ export class Consumers implements ConsumerControl {
     return topic;
   }
 
-  #awaitLoad(signal: AbortSignal | undefined): Promise<Loaded> {
-    this.#follow();
-    const session = this.#session;
-    return new Promise((resolve, reject) => {
-      if (session === undefined) throw notLeader();
-      const waiter = (outcome: Loaded | ProglogError): void => {
-        session.waiters.delete(waiter);
-        signal?.removeEventListener("abort", onAbort);
-        if (outcome instanceof ProglogError) reject(outcome);
-        else resolve(outcome);
-      };
-      const onAbort = (): void => waiter(ProglogError.from(signal?.reason, "CANCELLED"));
-      session.waiters.add(waiter);
-      signal?.addEventListener("abort", onAbort);
-      if (session.loaded !== undefined) waiter(session.loaded);
-      else if (signal?.aborted === true) onAbort();
-    });
-  }
-
-  /** Begins or ends a session when the leader has changed. `pauseMs` delays the reading. */
-  #follow(pauseMs = 0): void {
-    if (this.#session !== undefined && !this.#leadsIn(this.#session.term)) this.#end(notLeader());
-    const { topics } = this.#deps;
-    if (this.#session !== undefined || this.#isClosed || !topics.isLeading) return;
-    const { term } = topics.servers();
-    const session: Session = {
-      term,
-      over: new AbortController(),
-      waiters: new Set(),
-      loaded: undefined,
-    };
-    this.#session = session;
-    this.#load(session, pauseMs).catch((caught: unknown) => this.#fail(session, failureOf(caught)));
-  }
-
-  #leadsIn(term: number): boolean {
-    const { topics } = this.#deps;
-    return topics.isLeading && topics.servers().term === term;
-  }
-
-  async #load(session: Session, pauseMs: number): Promise<void> {
+  async #load(session: LeaderSession<Loaded>): Promise<void> {
     const deps = this.#deps;
-    const { signal } = session.over;
-    if (pauseMs > 0) {
-      await new Promise<void>((resolve) => {
-        signal.addEventListener("abort", deps.clock.after(pauseMs, resolve));
-      });
-    }
     const log = new StateLog(deps);
-    const core = await log.load(signal);
-    if (this.#session !== session) return;
+    const core = await log.load(session.signal);
+    session.signal.throwIfAborted();
+    this.#setDamage(undefined);
     const leadership = new Leadership({
       deps,
       core,
       log,
+      session,
       notBeforeMs: this.#notBeforeMs,
-      isCurrent: () => this.#leadsIn(session.term),
       onCommit: () => {
         this.#failures = 0;
         this.#lastFailure = "";
       },
-      onFailure: (error) => this.#fail(session, error),
     });
-    const loaded = { leadership, table: new Table(leadership) };
-    session.loaded = loaded;
-    for (const waiter of session.waiters) waiter(loaded);
+    session.provide({ leadership, table: new Table(leadership) });
   }
 
-  /** The memory has changes that may not be committed, so the groups are read again. */
-  #fail(session: Session, error: ProglogError): void {
-    if (this.#session !== session) return;
+  #recoveryFrom(error: ProglogError, session: LeaderSession<Loaded>): Recovery {
     const { clock, observer } = this.#deps;
     const { code, message: reason } = error;
-    if (reason !== this.#lastFailure && this.#leadsIn(session.term)) {
-      observer.log("warn", "consumer.state-reloaded", { code, reason });
+    const isLoading = session.state === undefined;
+    if (session.isLeading()) {
+      if (isLoading && isDamage(error)) this.#setDamage(error);
+      else if (reason !== this.#lastFailure) {
+        observer.log("warn", "consumer.state-reloaded", { code, reason });
+      }
     }
     this.#lastFailure = reason;
-    const pauseMs = Math.min(
-      limits.reloadPauseMsMin * 2 ** this.#failures,
-      limits.reloadPauseMsMax,
-    );
     this.#failures += 1;
-    this.#notBeforeMs = clock.monotonic() + pauseMs;
-    this.#end(forWorkers(error));
+    const waitMs = backoffMs(this.#failures, limits.reloadPauseMsMin, limits.reloadPauseMsMax);
+    this.#notBeforeMs = clock.monotonic() + waitMs;
     // Operators can see the groups also while nothing can be appended.
-    this.#follow(session.loaded === undefined ? pauseMs : 0);
+    return { error: forWorkers(error), delayMs: isLoading ? waitMs : 0 };
   }
 
-  #end(error: ProglogError): void {
-    const session = this.#session;
-    if (session === undefined) return;
-    this.#session = undefined;
-    session.over.abort();
-    session.loaded?.leadership.close(error);
-    for (const waiter of session.waiters) waiter(error);
+  #setDamage(error: ProglogError | undefined): void {
+    const { topics, observer } = this.#deps;
+    if (error?.message !== this.#damage?.error.message) {
+      observer.gauge("consumer_state_damaged", error === undefined ? 0 : 1);
+      if (error !== undefined) {
+        const fields = { topic: CONSUMERS_TOPIC, code: error.code, reason: error.message };
+        observer.log("error", "consumer.state-damaged", fields);
+      }
+    }
+    this.#damage = error && { error, topicId: topics.named(CONSUMERS_TOPIC)?.id };
   }
 }
 

@@ -2,23 +2,23 @@
  * Writes dead letters. A lane is marked first, and advances in the entry with the copy of its record. So
  * no failure, of the server or of the letters' topic, loses the record or copies it twice.
  */
-import { ProglogError } from "../base/index.ts";
+import { deadTopicOf } from "../base/index.ts";
+import type { ProglogError } from "../base/index.ts";
 import { isUnreadable } from "../compression/index.ts";
 import { finish, place } from "../dispatch/index.ts";
 import type { Group } from "../dispatch/index.ts";
-import { createByAppend, failureOf } from "../service/index.ts";
-import type { Topics } from "../service/index.ts";
+import { failureOf } from "../service/index.ts";
 import type { ActiveGroups } from "./active-groups.ts";
 import type { Attachments } from "./attachments.ts";
-import { deadLetterOf, deadTopicOf } from "./dead-letter.ts";
+import { deadLetterOf } from "./dead-letter.ts";
 import * as limits from "./limits.ts";
 
 /** Returns the number of steps. If lanes remain, the group is woken again. */
 export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Attachments): number {
   if (group.doomed.first === undefined) return 0;
   const topic = deadTopicOf(group);
-  if (groups.deps.topics.named(topic) === undefined) {
-    createInBackground(groups, group);
+  if (!groups.deadTopics.isReady(group)) {
+    prepareInBackground(groups, group);
     return 0;
   }
   const { records } = groups.use(group);
@@ -46,20 +46,9 @@ export function writeDeadLetters(groups: ActiveGroups, group: Group, entry: Atta
   return steps;
 }
 
-/** The topic counts for the subject of the group. */
-export async function createDeadTopic(topics: Topics, group: Group): Promise<void> {
-  const topic = deadTopicOf(group);
-  if (topics.named(topic) !== undefined) return;
-  const origin = group.owner === "" ? undefined : { subject: group.owner, deadlineMs: undefined };
-  await createByAppend(topics, topic, origin);
-  await topics.readBarrier();
-  if (topics.named(topic) !== undefined) return;
-  throw new ProglogError("UNAVAILABLE", `the topic "${topic}" was deleted again: try again`);
-}
-
 /** Apart from the entry of the state, which must not fail if there is no room for a topic. */
-function createInBackground(groups: ActiveGroups, group: Group): void {
-  const { topics, clock, observer } = groups.deps;
+function prepareInBackground(groups: ActiveGroups, group: Group): void {
+  const { clock, observer } = groups.deps;
   const active = groups.use(group);
   if (group.context.nowMs < active.createAtMs) {
     group.wakeAt(active.createAtMs);
@@ -71,7 +60,7 @@ function createInBackground(groups: ActiveGroups, group: Group): void {
     group.wake();
     groups.onChange();
   };
-  createDeadTopic(topics, group).then(
+  groups.deadTopics.prepare(group).then(
     () => end(0),
     (caught: unknown) => {
       const { message: reason } = failureOf(caught);

@@ -1,8 +1,9 @@
 /** A dead letter is a copy of a record in the topic of its group, with its origin in headers. */
-import { recordBytes } from "../base/index.ts";
+import { deadTopicOf, recordBytes } from "../base/index.ts";
 import type { LeasedRecord, RecordHeader, RecordInput } from "../base/index.ts";
-import { DEAD_LETTERS, hashBytes } from "../dispatch/index.ts";
-import type { Found, Group, Lane } from "../dispatch/index.ts";
+import { DEAD_LETTERS } from "../dispatch/index.ts";
+import type { Found, Lane } from "../dispatch/index.ts";
+import type { RecordPlace } from "./errors.ts";
 import * as limits from "./limits.ts";
 
 const HEADER = {
@@ -27,14 +28,6 @@ const TOO_LARGE = "the record and its origin are too large for one record";
 
 const encoder = new TextEncoder();
 const decoder = new TextDecoder();
-
-/** `<topic>.<group>.dead`. If that is too long, the end of the topic's name is replaced by its hash. */
-export function deadTopicOf({ topic, name }: Pick<Group, "topic" | "name">): string {
-  const suffix = `.${name}.dead`;
-  if (topic.length + suffix.length <= limits.topicNameCharsMax) return topic + suffix;
-  const hash = `-${hashBytes(encoder.encode(topic), 0, topic.length).toString(36)}`;
-  return topic.slice(0, limits.topicNameCharsMax - suffix.length - hash.length) + hash + suffix;
-}
 
 /** The letter for the front of a lane. A record that fails after a redrive keeps its first origin. */
 export function deadLetterOf(lane: Lane, found: Exclude<Found, { kind: "gone" }>): RecordInput {
@@ -68,22 +61,43 @@ export function deadLetterOf(lane: Lane, found: Exclude<Found, { kind: "gone" }>
   return { key: isKeyKept ? key : null, value: null, headers: own, timestampMs };
 }
 
+export interface LetterOrigin extends RecordPlace {
+  readonly topic: string;
+  /** The letter lacks the content of the record. */
+  readonly isOmitted: boolean;
+}
+
 /** Where the record of a letter without content is; undefined for a whole letter. */
-export function originOfOmitted({
-  headers,
-  value,
-}: LeasedRecord): { topicId: number; partition: number; offset: number } | undefined {
-  if (value !== null || !headers.some(({ key }) => key === HEADER.omitted)) return undefined;
+export function originOfOmitted({ headers, value }: LeasedRecord): RecordPlace | undefined {
+  const origin = value === null ? originOfLetter(headers) : undefined;
+  return origin?.isOmitted === true ? origin : undefined;
+}
+
+/** A record that is no letter has the topic "" and the numbers -1. */
+export function originOfLetter(headers: readonly RecordHeader[]): LetterOrigin {
+  const textIn = (name: string): string =>
+    decoder.decode(headers.find(({ key }) => key === name)?.value ?? undefined);
   const numberIn = (name: string): number => {
-    const bytes = headers.find(({ key }) => key === name)?.value ?? undefined;
-    const text = decoder.decode(bytes);
+    const text = textIn(name);
     return /^\d{1,15}$/.test(text) ? Number(text) : -1;
   };
   return {
+    topic: textIn(HEADER.topic),
+    isOmitted: headers.some(({ key }) => key === HEADER.omitted),
     topicId: numberIn(HEADER.topicEpoch),
     partition: numberIn(HEADER.partition),
     offset: numberIn(HEADER.offset),
   };
+}
+
+/** Whether a record has the headers of a letter of the group. */
+export function isLetterOf(
+  group: { readonly name: string; readonly topic: string },
+  { headers }: Pick<LeasedRecord, "headers">,
+): boolean {
+  const has = (name: string, text: string): boolean =>
+    headers.some(({ key, value }) => key === name && decoder.decode(value ?? undefined) === text);
+  return has(HEADER.group, group.name) && has(HEADER.topic, group.topic);
 }
 
 /** A letter without content, with the content of its record again. */

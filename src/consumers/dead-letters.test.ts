@@ -1,8 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { isTopicName, ProglogError } from "../base/index.ts";
-import type { DecodedRecord, TargetedBatch } from "../base/index.ts";
-import { deadTopicOf } from "./dead-letter.ts";
+import { ProglogError } from "../base/index.ts";
+import type { DecodedRecord } from "../base/index.ts";
 import {
   bytes,
   DEAD_TOPIC,
@@ -71,11 +70,8 @@ test("a record without room for its origin gets a short letter, and a redrive fi
 test("without room for the topic of dead letters, only their lanes wait", (t) =>
   withRig(async (rig) => {
     await rig.produce(["a", "a", "b"]);
-    const appendAll = rig.topics.appendAll.bind(rig.topics);
-    const full = t.mock.method(rig.topics, "appendAll", (batches: readonly TargetedBatch[]) =>
-      batches[0]?.to.topic === DEAD_TOPIC
-        ? Promise.reject(new ProglogError("RESOURCE_EXHAUSTED", "too many topics"))
-        : appendAll(batches),
+    const full = t.mock.method(rig.replica, "changeTopic", () =>
+      Promise.reject(new ProglogError("RESOURCE_EXHAUSTED", "too many topics")),
     );
     await rig.report(resultOf(await rig.leaseOne(), "reject"));
     assert.deepEqual(offsetsOf(await rig.lease()), [2]);
@@ -104,11 +100,3 @@ test("skip ends a lease, and the deletion of the letters ends their redrive", ()
     await rig.until(() => rig.summary.deadRecords === 2);
     assert.equal(await table.redrive(KEY), 2);
   }));
-
-test("long topics with the same beginning have different topics for dead letters", () => {
-  const names = ["a", "b"].map((end) =>
-    deadTopicOf({ topic: "t".repeat(248) + end, name: "g".repeat(100) }),
-  );
-  assert.ok(names.every((name) => isTopicName(name) && name.endsWith("g.dead")));
-  assert.notEqual(names[0], names[1]);
-});

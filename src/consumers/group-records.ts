@@ -1,9 +1,10 @@
-import { ProglogError } from "../base/index.ts";
+import { deadTopicOf, ProglogError } from "../base/index.ts";
 import type { Clock, LeasedRecord } from "../base/index.ts";
 import { DEAD_LETTERS, holeAt } from "../dispatch/index.ts";
 import type { Found, Group, Leased, Purpose, Source, SourceRecords } from "../dispatch/index.ts";
+import { topicDeleted } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
-import { completed, deadTopicOf, originOfOmitted } from "./dead-letter.ts";
+import { completed, originOfOmitted } from "./dead-letter.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { PartitionRecords } from "./partition-records.ts";
@@ -28,6 +29,10 @@ export class GroupRecords implements RecordsOwner {
     this.#group = group;
     this.#deps = deps;
     this.#onChange = onChange;
+  }
+
+  get subject(): string {
+    return this.#group.owner;
   }
 
   /** Smaller for many partitions, so that the cache has room for the cursors of all. */
@@ -145,10 +150,4 @@ export class GroupRecords implements RecordsOwner {
     const reason = `the record and its origin need ${bytes} bytes, and a worker can get at most ${limits.workRecordsBytesMax}`;
     return { kind: "unfit", record: letter.record, reason };
   }
-}
-
-export function topicDeleted(topic: string): ProglogError {
-  return new ProglogError("UNKNOWN_LOG", `the topic "${topic}" was deleted`, {
-    details: { topic },
-  });
 }

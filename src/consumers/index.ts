@@ -18,5 +18,7 @@
  * Begin with `leadership.ts` and `round.ts`. Permissions and forwarding are not in this folder.
  */
 export { Consumers } from "./consumers.ts";
+export { originOfLetter } from "./dead-letter.ts";
+export { placeOfError, type RecordPlace } from "./errors.ts";
 export type { ConsumersOptions } from "./options.ts";
 export { checkWorkRequest } from "./request.ts";

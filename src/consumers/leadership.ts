@@ -1,15 +1,18 @@
-import { Deque, ProglogError, topicEpochOf } from "../base/index.ts";
+import { limitError, ProglogError, reported, topicEpochOf, Turns } from "../base/index.ts";
 import type { Lease, LeasedRecord, WorkResponse } from "../base/index.ts";
 import type { Dispatcher, Group, Leased } from "../dispatch/index.ts";
 import { failureOf } from "../service/index.ts";
+import type { LeaderSession } from "../service/index.ts";
 import { ActiveGroups } from "./active-groups.ts";
 import type { Answer, Call } from "./call.ts";
+import { recordOfError } from "./errors.ts";
+import { isErasedIn } from "./gone-fronts.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
 import { topicOf, type WorkerProgress, workerProgressOf } from "./progress.ts";
 import { Reporter } from "./reporter.ts";
 import { Rewriter } from "./rewriter.ts";
-import { Round } from "./round.ts";
+import { Backlog, Round } from "./round.ts";
 import type { StateLog } from "./state-log.ts";
 
 export interface LeadershipOptions {
@@ -18,11 +21,9 @@ export interface LeadershipOptions {
   readonly log: StateLog;
   /** The monotonic time before which nothing is appended, because an append has just failed. */
   readonly notBeforeMs: number;
-  /** Whether this server still leads in the term in which it read the state. */
-  readonly isCurrent: () => boolean;
+  /** It fails if the state in memory may differ from the stored one. The owner must then call `close`. */
+  readonly session: LeaderSession<unknown>;
   readonly onCommit: () => void;
-  /** The state in memory may differ from the stored one. The owner must call `close`. */
-  readonly onFailure: (error: ProglogError) => void;
 }
 
 /** The change of an operator. It throws before it changes anything, or not at all. */
@@ -41,8 +42,8 @@ export class Leadership {
   readonly #options: LeadershipOptions;
   readonly #rewriter: Rewriter;
   readonly #reporter: Reporter;
-  readonly #queue = new Deque<Call>();
-  readonly #commands = new Deque<Command>();
+  readonly #backlog = new Backlog();
+  readonly #commands = new Turns<Command>();
   /** Calls and commands that wait for a commit or a barrier. */
   readonly #unconfirmed = new Set<readonly Pick<Call, "reject">[]>();
   /**
@@ -66,18 +67,20 @@ export class Leadership {
 
   submit(call: Call): void {
     if (this.#ended !== undefined) throw this.#ended;
-    if (this.#queue.length >= limits.queuedCallsMax) {
-      throw new ProglogError("RESOURCE_EXHAUSTED", "too many calls of workers wait: try again");
+    const { subject } = call.caller;
+    if (!this.#backlog.calls.hasRoomFor(subject, limits.queuedCallsMax)) {
+      const full = limitError("consumer_calls", "too many calls of workers wait: try again");
+      throw reported(this.#options.deps.observer, full, subject);
     }
-    this.#queue.push(call);
+    this.#backlog.push(call);
     this.#requestRound();
   }
 
-  /** Runs a change within a round, and resolves when that is committed. */
-  command<T>(run: () => T): Promise<T> {
+  /** Runs a change within a round, and resolves when that is committed. It counts for the owner of its group. */
+  command<T>(run: () => T, owner = ""): Promise<T> {
     return new Promise((resolve, reject) => {
       if (this.#ended !== undefined) throw this.#ended;
-      this.#commands.push({ run, resolve: resolve as Command["resolve"], reject });
+      this.#commands.push(owner, { run, resolve: resolve as Command["resolve"], reject });
       this.#requestRound();
     });
   }
@@ -94,7 +97,7 @@ export class Leadership {
     if (this.#ended !== undefined) return;
     this.#ended = error;
     this.#timer?.cancel();
-    for (const waiting of [this.#queue, this.#commands, ...this.#unconfirmed]) {
+    for (const waiting of [this.#backlog.calls, this.#commands, ...this.#unconfirmed]) {
       for (const { reject } of waiting) reject(error);
     }
     this.groups.polls.close(error);
@@ -110,7 +113,7 @@ export class Leadership {
     this.#options.deps.schedule(() => {
       this.#round().then(
         () => this.#planRound(),
-        (caught: unknown) => this.#fail(failureOf(caught)),
+        (caught: unknown) => this.#options.session.fail(failureOf(caught)),
       );
     });
   }
@@ -119,8 +122,9 @@ export class Leadership {
     this.#isBusy = false;
     if (this.#ended !== undefined) return;
     const { core, deps, notBeforeMs } = this.#options;
-    const { polls, isEmpty } = this.groups;
-    const waiting = this.#queue.length + this.#commands.length + core.context.awake.size;
+    const { polls, deadTopics } = this.groups;
+    const isEmpty = this.groups.isEmpty && deadTopics.isEmpty;
+    const waiting = this.#backlog.calls.length + this.#commands.length + core.context.awake.size;
     const hasWork = waiting > 0 || this.#rewriter.isRunning;
     const dueAtMs = Math.min(core.nextAtMs, polls.nextAtMs, isEmpty ? Infinity : this.#sweepAtMs);
     const atMs = Math.max(hasWork ? 0 : dueAtMs, notBeforeMs);
@@ -155,7 +159,7 @@ export class Leadership {
       settles.push(settleOf(command));
     }
     try {
-      round.run(this.#queue);
+      round.run(this.#backlog);
     } finally {
       for (const { call } of round.answers) waiting.push(call);
     }
@@ -166,9 +170,13 @@ export class Leadership {
       for (const each of settles) each();
     };
     const mustFence = !this.#isFenced && log.exists && (round.hasCalls || command !== undefined);
-    if (changes.bytes > 0 || mustFence || this.#rewriter.isRunning) {
-      const { record, reports } = core.takeEntry();
-      await log.append(record, round.attachments.batches(wallMs));
+    // The entry is committed after the change of the topic, so the next round sees that.
+    const { awaitsChange } = round.attachments;
+    if (changes.bytes > 0 || mustFence || awaitsChange || this.#rewriter.isRunning) {
+      const { record, errors, reports } = core.takeEntry();
+      // A handler can fail after the erasure of its record.
+      const kept = errors.filter(({ source, offset }) => !isErasedIn(deps.topics, source, offset));
+      await log.append(record, kept.map(recordOfError), round.attachments.batches(wallMs));
       this.#reporter.committed(reports);
       if (this.#hasEnded()) return;
       this.#isFenced = true;
@@ -195,15 +203,11 @@ export class Leadership {
    * extend a lease that the next one lets expire. Further rounds need not wait for this.
    */
   #confirm(settle: () => void): void {
-    const { deps, isCurrent } = this.#options;
+    const { deps, session } = this.#options;
     deps.topics.readBarrier().then(
-      () => (isCurrent() ? settle() : this.#fail(notLeader())),
-      (caught: unknown) => this.#fail(failureOf(caught)),
+      () => (session.isLeading() ? settle() : session.fail(notLeader())),
+      (caught: unknown) => session.fail(failureOf(caught)),
     );
-  }
-
-  #fail(error: ProglogError): void {
-    if (this.#ended === undefined) this.#options.onFailure(error);
   }
 
   #settleOf(

@@ -191,9 +191,7 @@ test("an output is placed again if the topic changes before it is appended", () 
     const outputs = [{ topic: "bills", record: { key: bytes("a"), value: bytes("x") } }];
     const done = resultOf(await rig.leaseOne(), "done", { outputs });
     const changed = Promise.all([rig.deleteTopic("bills"), rig.createTopic("bills", 8)]);
-    // The calls of other teams get the same error, so it must not name the topic.
-    const message = "the server reads the state of consumers again: repeat the call";
-    await assert.rejects(rig.report(done), { code: "UNAVAILABLE", message });
+    assert.deepEqual(await rig.report(done), []);
     await changed;
     await rig.failOver();
     assert.deepEqual(await rig.report(done), []);

@@ -13,6 +13,9 @@ export const pollGraceMs = 500;
 export const heldPollKnownMs = 2_000;
 /** The work in one turn of the event loop for calls, and then for groups; see `groupStepsPerTurn`. */
 export const roundStepsMax = 20_000;
+/** The steps, or the bytes of an entry, after which the calls or groups of the next subject have their turn. */
+export const turnSteps = 512;
+export const turnEntryBytes: number = 16 * KiB;
 /** The steps that a call, or a visit of a group, counts for. */
 export const stepsPerCall = 16;
 /** The interval at which a server with active groups looks for deleted and grown topics. */
@@ -20,6 +23,11 @@ export const consumerSweepMs = 1_000;
 /** A worker without leases is listed for this time after a call, if there is room for its name. */
 export const workerListedMs = 60_000;
 export const workersListedMax = 20_000;
+
+/** Changes in a row that make a topic ready for dead letters, while clients delete or create it. Then there is a pause. */
+export const deadTopicAttemptsMax = 3;
+/** The topic of dead letters outlasts the deletion of its group for at least this time. */
+export const deadTopicKeptMsMin: number = 14 * 24 * 3_600_000;
 
 /** The outputs of one result in an entry, with their frames. The rest is for the state. */
 export const resultOutputsBytesMax: number = 1728 * KiB;

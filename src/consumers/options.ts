@@ -1,4 +1,4 @@
-import type { Clock, Observer, Random } from "../base/index.ts";
+import type { Clock, Observer, Random, TopicSettings } from "../base/index.ts";
 import type { LaneLimits } from "../dispatch/index.ts";
 import type { Meter, Topics } from "../service/index.ts";
 
@@ -6,13 +6,30 @@ import type { Meter, Topics } from "../service/index.ts";
 export type InflateBatch = (
   batch: Uint8Array,
   bytesMax: number,
+  subject: string,
 ) => Promise<{ readonly records: Uint8Array }>;
+
+/** A change of a topic in the name of the server. With an id, it concerns only the topic with that id. */
+export type OwnTopicChange =
+  | {
+      readonly kind: "create" | "set";
+      readonly name: string;
+      readonly settings: TopicSettings;
+      readonly topicId?: number;
+      /** The subject in whose share a new topic is. */
+      readonly creator?: string;
+    }
+  | { readonly kind: "delete"; readonly name: string; readonly ifEmptyId: number };
 
 export interface ConsumersOptions {
   /** The term is that of `topics.servers()`. */
   readonly topics: Topics;
   /** Deletes the records of `CONSUMERS_TOPIC` below an offset. */
   readonly deleteBefore: (offset: number) => Promise<unknown>;
+  /** For the topics of dead letters. Resolves when the change is committed. */
+  readonly changeTopic: (change: OwnTopicChange) => Promise<void>;
+  /** Whether the access list lets a subject produce to a topic. */
+  readonly mayProduce: (subject: string, topic: string) => boolean;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   /** Asked before the first group with a name is created. Meanwhile, `topicsOf` has the name. */

@@ -11,6 +11,8 @@ import type { RecordCache } from "./record-cache.ts";
 export interface RecordsOwner {
   readonly cache: RecordCache;
   readonly clock: Clock;
+  /** The subject in whose turns the records are read. */
+  readonly subject: string;
   /** The size of a read that others will follow. */
   readonly readBytes: number;
   /** A lookup that had to wait should be repeated, now or after a time. */
@@ -92,9 +94,9 @@ export class PartitionRecords implements SourceRecords {
   }
 
   async #read(offset: number, bytes: number, purpose: Purpose): Promise<void> {
-    const { cache, clock } = this.#owner;
+    const { cache, clock, subject } = this.#owner;
     try {
-      await cache.load(this.log, offset, bytes);
+      await cache.load(this.log, offset, bytes, subject);
       this.#failures.delete(purpose);
     } catch (caught) {
       const error = failureOf(caught);

@@ -1,5 +1,6 @@
-import { Deadlines, ProglogError } from "../base/index.ts";
-import { Quota, requestKey } from "../dispatch/index.ts";
+import type { Observer } from "../base/index.ts";
+import { Deadlines, limitError, ProglogError, Quota, reported } from "../base/index.ts";
+import { requestKey } from "../dispatch/index.ts";
 import type { Group } from "../dispatch/index.ts";
 import type { Call } from "./call.ts";
 import * as limits from "./limits.ts";
@@ -63,14 +64,14 @@ export class Polls {
   }
 
   /** Lets a call wait until a time, or rejects it. */
-  keep(call: Call, untilMs: number): void {
+  keep(call: Call, untilMs: number, observer: Observer): void {
     const waiting = this.#waiting.get(call);
     if (waiting === undefined) return;
     this.#deadlines.set(call, untilMs);
     if (waiting.onAbort !== undefined) return;
     const { subject, signal } = call.caller;
     if (!this.quota.admits(subject, 1)) {
-      this.fail(call, tooManyPolls());
+      this.fail(call, reported(observer, tooManyPolls(), subject));
       return;
     }
     this.quota.add(subject, 1);
@@ -110,8 +111,8 @@ export class Polls {
 }
 
 function tooManyPolls(): ProglogError {
-  return new ProglogError(
-    "RESOURCE_EXHAUSTED",
+  return limitError(
+    "consumer_polls",
     `too many workers of this client wait for records; the server has room for ${limits.pollsMax} of all clients: use fewer workers with a higher concurrency`,
   );
 }

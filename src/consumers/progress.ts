@@ -1,19 +1,17 @@
 /** How far a group is, for its workers and for operators. The group's topic must exist. */
-import { heldRange, partitionEnds } from "../base/index.ts";
-import type { WorkResponse } from "../base/index.ts";
-import { DEAD_LETTERS, lowestOf } from "../dispatch/index.ts";
+import { deadTopicOf, heldRange, partitionEnds } from "../base/index.ts";
+import type { GroupLane, WorkResponse } from "../base/index.ts";
+import { DEAD_LETTERS, isWaiting, lowestOf } from "../dispatch/index.ts";
 import type { Group, Lane, Source } from "../dispatch/index.ts";
 import { findPartition } from "../service/index.ts";
 import type {
   ConsumerDescription,
-  ConsumerLane,
-  ConsumerPartition,
   ConsumerSummary,
   PartitionReader,
   Topics,
 } from "../service/index.ts";
 import type { ActiveGroups } from "./active-groups.ts";
-import { deadTopicOf } from "./dead-letter.ts";
+import { isErasedIn } from "./gone-fronts.ts";
 import * as limits from "./limits.ts";
 
 export type WorkerProgress = Pick<WorkResponse, "lagRecords" | "heldBack">;
@@ -54,6 +52,7 @@ export function lettersOf(topics: Topics, group: Group): PartitionReader | undef
 }
 
 export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
+  const { deadTopics } = groups;
   const { topics, clock } = groups.deps;
   const wallMs = clock.now();
   let leasedRecords = 0;
@@ -72,6 +71,7 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
   for (const [partition, { lowestOffset }] of partitionsOf(topics, group).entries()) {
     skippedRecords += Math.max(0, lowestOffset - (group.partitions[partition]?.cursor ?? 0));
   }
+  const deadKeptMs = deadTopics.keptMsOf(group);
   return {
     group: group.name,
     topic: group.topic,
@@ -84,7 +84,8 @@ export function summaryOf(groups: ActiveGroups, group: Group): ConsumerSummary {
     waitingLanes,
     oldestAgeMs,
     deadTopic: deadTopicOf(group),
-    deadRecords: deadRecordsOf(topics, group),
+    deadRecords: deadTopics.refusal(group) === undefined ? deadRecordsOf(topics, group) : 0,
+    ...(deadKeptMs !== undefined && { deadKeptMs }),
     skippedRecords,
   };
 }
@@ -96,14 +97,16 @@ export function descriptionOf(
 ): ConsumerDescription {
   const { topics, clock } = groups.deps;
   const records = groups.peek(group)?.records;
-  const partitions = partitionsOf(topics, group).map((log, partition): ConsumerPartition => {
+  const partitions = partitionsOf(topics, group).map((log, partition) => {
     const source = group.partitions[partition];
     return {
+      topic: group.topic,
       partition,
       committed: Math.max(log.lowestOffset, source === undefined ? 0 : lowestOf(source)),
       end: log.highWatermark,
       lagRecords: lagIn(topics, source, log),
-      problem: records?.problemOf(partition),
+      member: null,
+      problem: records?.problemOf(partition) ?? null,
     };
   });
   const shown = group.sources
@@ -111,7 +114,7 @@ export function descriptionOf(
     .filter((lane) => lane.hasFront && (lane.lease !== undefined || isWaiting(lane)))
     .sort((one, other) => (one.sinceMs || Infinity) - (other.sinceMs || Infinity) || 0);
   const wallMs = clock.now();
-  const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(lane, wallMs));
+  const lanes = shown.slice(0, lanesMax).map((lane) => laneOf(topics, lane, wallMs));
   const omittedLanes = shown.length - lanes.length;
   return Object.assign(summaryOf(groups, group), { partitions, lanes, omittedLanes });
 }
@@ -143,7 +146,9 @@ function deadRecordsOf(topics: Topics, group: Group): number {
   const letters = lettersOf(topics, group);
   if (letters === undefined) return 0;
   const covered = letters.topicId === group.dead.redriveTopicId ? group.dead.redriveTo : 0;
-  return topics.countRecords(letters, Math.max(covered, letters.lowestOffset));
+  const from = Math.max(covered, letters.lowestOffset);
+  // A redrive skips erased letters.
+  return Math.max(0, topics.countRecords(letters, from) - (letters.erasedFrom?.(from) ?? 0));
 }
 
 function workersOf(groups: ActiveGroups, group: Group): string[] {
@@ -159,25 +164,21 @@ function leasedIn({ from, count }: Lane, to: number): number {
   return Math.max(0, Math.min(count, to - from));
 }
 
-function isWaiting({ failures, expiries, notBeforeMs, isDoomed }: Lane): boolean {
-  return failures + expiries + notBeforeMs > 0 || isDoomed;
-}
-
 function ageOf({ sinceMs }: Lane, wallMs: number): number {
   return sinceMs === 0 ? 0 : Math.max(0, Math.floor(wallMs - sinceMs));
 }
 
-function laneOf(lane: Lane, wallMs: number): ConsumerLane {
+function laneOf(topics: Topics, lane: Lane, wallMs: number): GroupLane {
   const { source, lease } = lane;
   return {
-    topic: topicOf(source),
     partition: Math.max(0, source.partition),
     offset: lane.from,
-    worker: lease?.grant.worker,
+    redriven: source.partition === DEAD_LETTERS,
+    worker: lease?.grant.worker ?? null,
     failures: lane.failures,
     expiries: lane.expiries,
     waitMs: lease === undefined ? Math.max(0, Math.ceil(lane.notBeforeMs - wallMs)) : 0,
     ageMs: ageOf(lane, wallMs),
-    error: lane.error,
+    error: isErasedIn(topics, source, lane.from) ? "" : lane.error,
   };
 }

@@ -1,5 +1,13 @@
-import { batchEndOffset, isCompressed, ProglogError, Semaphore } from "../base/index.ts";
+import {
+  batchEndOffset,
+  firstIndexWhere,
+  isCompressed,
+  ProglogError,
+  Semaphore,
+  sleep,
+} from "../base/index.ts";
 import { isUnreadable } from "../compression/index.ts";
+import { isOutdated } from "../service/index.ts";
 import type { Account, PartitionReader } from "../service/index.ts";
 import { chunksOf } from "./chunk.ts";
 import type { Chunk, OpenedBatch } from "./chunk.ts";
@@ -59,8 +67,8 @@ export class RecordCache {
     return this.#keep(log, [...chunksOf(log, opened, offset)], offset);
   }
 
-  /** Reads the chunk with an offset. Rejects like `read` of the log, and like `inflateBatch`. */
-  load(log: PartitionReader, offset: number, readBytes: number): Promise<void> {
+  /** Reads the chunk with an offset, in the subject's turn. Rejects like `read` of the log, and like `inflateBatch`. */
+  load(log: PartitionReader, offset: number, readBytes: number, subject: string): Promise<void> {
     return this.#reads.run(async () => {
       if (this.#isClosed || this.#known(log, offset) !== undefined) return;
       const { erasures } = log;
@@ -70,12 +78,12 @@ export class RecordCache {
       if (first === undefined || batchEndOffset(first) <= offset) {
         throw new ProglogError("UNAVAILABLE", `the log returned no record for offset ${offset}`);
       }
-      const opened = await this.#openSmall(batches, readBytes);
+      const opened = await this.#openSmall(batches, readBytes, subject);
       const chunks = await (opened.length > 0
         ? this.#parse(log, opened, offset)
-        : this.#largeTurns.run(() => this.#parseLarge(log, first, offset)));
-      if (log.erasures === erasures) this.#keep(log, chunks, offset);
-    });
+        : this.#largeTurns.run(() => this.#parseLarge(log, first, offset, subject), subject));
+      if (!isOutdated(log, erasures, batches)) this.#keep(log, chunks, offset);
+    }, subject);
   }
 
   close(): void {
@@ -84,13 +92,17 @@ export class RecordCache {
   }
 
   /** The batches before the first one that is large or unreadable. Rejects if that is the first of all. */
-  async #openSmall(batches: readonly Uint8Array[], readBytes: number): Promise<OpenedBatch[]> {
+  async #openSmall(
+    batches: readonly Uint8Array[],
+    readBytes: number,
+    subject: string,
+  ): Promise<OpenedBatch[]> {
     const opened: OpenedBatch[] = [];
     let bytes = 0;
     for (const batch of batches) {
       try {
         const inflated = isCompressed(batch)
-          ? await this.#deps.inflate(batch, limits.smallInflatedBytesMax)
+          ? await this.#deps.inflate(batch, limits.smallInflatedBytesMax, subject)
           : undefined;
         opened.push({ batch, records: inflated?.records });
         bytes += (inflated?.records ?? batch).length;
@@ -103,25 +115,23 @@ export class RecordCache {
     return opened;
   }
 
-  /** The size of a batch is not known in advance, so it waits for room for the largest one. */
-  async #parseLarge(log: PartitionReader, batch: Uint8Array, offset: number): Promise<Chunk[]> {
+  async #parseLarge(
+    log: PartitionReader,
+    batch: Uint8Array,
+    offset: number,
+    subject: string,
+  ): Promise<Chunk[]> {
     const { meter, clock, inflate } = this.#deps;
-    const shareBytes = Math.floor(limits.largeBatchMeterShare * meter.bytesMax);
-    const bytes = Math.min(limits.readableBatchBytesMax, shareBytes);
+    const bytes = meter.largeBatchBytes;
     const untilMs = clock.monotonic() + limits.largeBatchPatienceMs;
     while (meter.free < bytes && clock.monotonic() < untilMs && !this.#isClosed) {
-      await new Promise<void>((resolve) => clock.after(limits.largeBatchCheckMs, resolve));
+      await sleep(clock, limits.largeBatchCheckMs);
     }
     if (this.#isClosed) return [];
-    // The memory cannot be given back before the end.
-    const account = meter.open(() => undefined);
-    account.hold(bytes);
-    try {
-      const { records } = await inflate(batch, limits.readableBatchBytesMax);
-      return await this.#parse(log, [{ batch, records }], offset);
-    } finally {
-      account.close();
-    }
+    return meter.during(bytes, async () => {
+      const { records } = await inflate(batch, limits.readableBatchBytesMax, subject);
+      return this.#parse(log, [{ batch, records }], offset);
+    });
   }
 
   async #parse(
@@ -225,11 +235,5 @@ export class RecordCache {
 
 /** The position of the first chunk that ends after an offset. */
 function firstBeyond(chunks: readonly Chunk[], offset: number): number {
-  let low = 0;
-  for (let high = chunks.length; low < high;) {
-    const middle = (low + high) >>> 1;
-    if ((chunks[middle] as Chunk).to <= offset) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return firstIndexWhere(chunks.length, (at) => (chunks[at] as Chunk).to > offset);
 }

@@ -1,13 +1,9 @@
-import { labelsBy, TableUsage } from "../base/index.ts";
-import type { Observer } from "../base/index.ts";
-import type { Dispatcher, Group, Outcome, Quota, Report } from "../dispatch/index.ts";
-import { deadTopicOf } from "./dead-letter.ts";
+import { deadTopicOf, labelsBy, TableUsage } from "../base/index.ts";
+import type { Observer, Quota } from "../base/index.ts";
+import type { Dispatcher, Group, Outcome, Report } from "../dispatch/index.ts";
 
 const OUTCOMES: readonly Outcome[] = ["done", "failed", "released", "expired", "dead", "skipped"];
 const byOutcome = labelsBy("outcome");
-const DELETE = "Delete consumer groups that are not used any more, with proglog group delete.";
-const REPAIR = "Find the groups with many waiting keys with proglog group describe.";
-const STOP = "Stop workers that are not needed.";
 
 /** The metrics and log events of consumers. The gauges of each group come from its summary. */
 export class Reporter {
@@ -19,10 +15,10 @@ export class Reporter {
 
   constructor(observer: Observer) {
     this.#observer = observer;
-    this.#groups = new TableUsage(observer, "consumer_groups", DELETE);
-    this.#partitions = new TableUsage(observer, "consumer_partitions", DELETE);
-    this.#lanes = new TableUsage(observer, "consumer_lanes", REPAIR);
-    this.#polls = new TableUsage(observer, "consumer_polls", STOP);
+    this.#groups = new TableUsage(observer, "consumer_groups");
+    this.#partitions = new TableUsage(observer, "consumer_partitions");
+    this.#lanes = new TableUsage(observer, "consumer_lanes");
+    this.#polls = new TableUsage(observer, "consumer_polls");
   }
 
   /** For an entry that is committed. It causes at most one event of a kind for each group. */

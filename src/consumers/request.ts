@@ -1,5 +1,5 @@
 /** The checks of a worker's call that need no state. */
-import { checkTopicName, isInternalName, ProglogError, recordBytes } from "../base/index.ts";
+import { checkTopicName, isInternalName, recordBytes, rejected } from "../base/index.ts";
 import type { WorkOutput, WorkRequest, WorkResult, WorkSettings } from "../base/index.ts";
 import type { Poll } from "../dispatch/index.ts";
 import * as limits from "./limits.ts";
@@ -17,9 +17,9 @@ const ANY = Number.MAX_SAFE_INTEGER;
 export function checkWorkRequest(request: WorkRequest): void {
   const { topic, group, results, topicEpoch } = request;
   checkTopicName(topic);
-  if (isInternalName(topic)) throw invalid(`consumers cannot read "${topic}", which is internal`);
+  if (isInternalName(topic)) throw rejected(`consumers cannot read "${topic}", which is internal`);
   if (!GROUP_NAME.test(group) || group.length > limits.consumerNameCharsMax) {
-    throw invalid(
+    throw rejected(
       `${quoted(group)} cannot be the group of a consumer: a name has 1 to ${limits.consumerNameCharsMax} of the characters A-Z, a-z, 0-9, "_" and "-"`,
     );
   }
@@ -31,7 +31,7 @@ export function checkWorkRequest(request: WorkRequest): void {
   checkRange("wait_ms", request.waitMs, 0, limits.workWaitMsMax);
   checkSettings(request.settings);
   if (results.length > limits.workResultsMax) {
-    throw invalid(
+    throw rejected(
       `a call has ${results.length} results; at most ${limits.workResultsMax} are allowed: send them in several calls`,
     );
   }
@@ -67,17 +67,13 @@ export function exceedsCall(outputs: readonly WorkOutput[]): boolean {
 
 export function checkOrder(order: string | undefined): void {
   if (order === undefined || ORDERS.includes(order)) return;
-  throw invalid(`order must be "key", "partition" or "none", not ${quoted(order)}`);
+  throw rejected(`order must be "key", "partition" or "none", not ${quoted(order)}`);
 }
 
 export function checkRange(name: string, value: number, min: number, max: number): void {
   if (Number.isSafeInteger(value) && value >= min && value <= max) return;
   const range = max === ANY ? `from ${min}` : `from ${min} to ${max}`;
-  throw invalid(`${name} must be a whole number ${range}, not ${value}`);
-}
-
-export function invalid(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
+  throw rejected(`${name} must be a whole number ${range}, not ${value}`);
 }
 
 function checkSettings(settings: WorkSettings): void {
@@ -95,10 +91,10 @@ function checkSettings(settings: WorkSettings): void {
 function checkStart(from: WorkSettings["from"]): void {
   if (from === undefined || from === "start" || from === "end") return;
   if (typeof from !== "object") {
-    throw invalid(`from must be "start", "end", a time or offsets, not ${quoted(String(from))}`);
+    throw rejected(`from must be "start", "end", a time or offsets, not ${quoted(String(from))}`);
   }
   if ("getTime" in from) {
-    if (!(from.getTime() >= 0)) throw invalid("from must be a valid time since 1970");
+    if (!(from.getTime() >= 0)) throw rejected("from must be a valid time since 1970");
     return;
   }
   checkRange("the number of offsets in from", from.length, 1, limits.topicPartitionsMax);
@@ -106,15 +102,15 @@ function checkStart(from: WorkSettings["from"]): void {
 }
 
 function checkResult({ lease, offset, outcome, delayMs, outputs }: WorkResult): void {
-  if (lease === "") throw invalid("a result needs the token of its lease");
+  if (lease === "") throw rejected("a result needs the token of its lease");
   checkLength("the lease of a result", lease);
   checkRange("the offset of a result", offset, 0, ANY);
   if (!OUTCOMES.includes(outcome)) {
-    throw invalid(`an outcome is one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
+    throw rejected(`an outcome is one of ${OUTCOMES.join(", ")}, not ${quoted(outcome)}`);
   }
   if (delayMs !== undefined) checkRange("delay_ms", delayMs, 0, limits.laneDelayMsMax);
   if (outcome !== "done" && outputs !== undefined && outputs.length > 0) {
-    throw invalid(`a result with the outcome "${outcome}" cannot have outputs: only "done" can`);
+    throw rejected(`a result with the outcome "${outcome}" cannot have outputs: only "done" can`);
   }
 }
 
@@ -128,7 +124,7 @@ function checkOutputsTotal(results: readonly WorkResult[]): void {
     bytes += bytesOf(outputs);
   }
   if (count <= limits.workOutputsMax && bytes <= limits.workOutputsBytesMax) return;
-  throw invalid(
+  throw rejected(
     `a call has ${count} outputs with ${bytes} bytes; at most ${limits.workOutputsMax} with ${limits.workOutputsBytesMax} bytes are allowed: send the results in several calls`,
   );
 }
@@ -141,7 +137,7 @@ function bytesOf(outputs: readonly WorkOutput[]): number {
 
 function checkLength(name: string, text: string): void {
   if (text.length <= limits.consumerNameCharsMax) return;
-  throw invalid(
+  throw rejected(
     `${name} has ${text.length} characters; at most ${limits.consumerNameCharsMax} are allowed`,
   );
 }

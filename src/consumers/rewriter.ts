@@ -1,3 +1,4 @@
+import { Deferred } from "../base/index.ts";
 import type { Dispatcher } from "../dispatch/index.ts";
 import * as limits from "./limits.ts";
 import type { Dependencies } from "./options.ts";
@@ -8,8 +9,7 @@ interface Rewrite {
   /** The offset of the record with its first step. */
   from: number | undefined;
   isWritten: boolean;
-  readonly ended: Promise<boolean>;
-  readonly end: (isDeleted: boolean | Promise<boolean>) => void;
+  readonly isDeleted: Deferred<boolean>;
 }
 
 /**
@@ -34,18 +34,13 @@ export class Rewriter {
 
   /** Resolves with whether the older records were deleted. Otherwise the next rewrite deletes them. */
   start(): Promise<boolean> {
-    if (this.#running === undefined) {
-      let end: Rewrite["end"] = () => undefined;
-      const ended = new Promise<boolean>((resolve) => (end = resolve));
-      this.#running = {
-        steps: this.#core.rewrite(),
-        from: undefined,
-        isWritten: false,
-        ended,
-        end,
-      };
-    }
-    return this.#running.ended;
+    this.#running ??= {
+      steps: this.#core.rewrite(),
+      from: undefined,
+      isWritten: false,
+      isDeleted: new Deferred(),
+    };
+    return this.#running.isDeleted.promise;
   }
 
   /** Adds a part to the next entry. While `isRunning`, that must be written also if it is empty. */
@@ -62,7 +57,7 @@ export class Rewriter {
       this.#running = undefined;
       this.#log.grownBytes = 0;
       const deleted = this.#deps.deleteBefore(running.from);
-      running.end(deleted.then(() => true).catch(() => false));
+      running.isDeleted.resolve(deleted.then(() => true).catch(() => false));
     }
     const { groupQuota, partitionQuota, context } = this.#core;
     const values = groupQuota.total + partitionQuota.total + context.lanes.total;
@@ -71,7 +66,7 @@ export class Rewriter {
   }
 
   close(): void {
-    this.#running?.end(false);
+    this.#running?.isDeleted.resolve(false);
     this.#running = undefined;
   }
 }

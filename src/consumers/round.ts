@@ -1,15 +1,47 @@
-import { ProglogError, randomId } from "../base/index.ts";
-import type { Deque, WorkResult } from "../base/index.ts";
+import { ProglogError, randomId, rejected, reported, Shares, Turns } from "../base/index.ts";
+import type { WorkResult } from "../base/index.ts";
 import { applyResult, leasesOfRequest, Offer } from "../dispatch/index.ts";
 import type { Changes, Group } from "../dispatch/index.ts";
+import { topicDeleted } from "../service/index.ts";
 import type { ActiveGroups } from "./active-groups.ts";
 import { Attachments, placeOutputs } from "./attachments.ts";
 import { leaseLost } from "./call.ts";
 import type { Answer, Call } from "./call.ts";
 import { writeDeadLetters } from "./dead-letter-writer.ts";
-import { topicDeleted } from "./group-records.ts";
 import * as limits from "./limits.ts";
-import { invalid } from "./request.ts";
+
+/**
+ * What waits for a round. Subjects take turns in both queues, and continue in the next round where they
+ * stopped.
+ */
+export class Backlog {
+  readonly calls: Turns<Call> = new Turns();
+  /** The number of these calls for each group, by `keyOf`. */
+  readonly #counts = new Shares();
+  /** The groups that were awake at the start of a round, and the same as a set. */
+  readonly groups: Turns<Group> = new Turns();
+  readonly queued: Set<Group> = new Set();
+  /** Calls have filled the last entry, so that no group had a turn. */
+  areGroupsFirst = false;
+
+  push(call: Call): void {
+    this.calls.push(call.caller.subject, call);
+    this.#counts.add(keyOf(call.request.topic, call.request.group), 1);
+  }
+
+  shift(cost: number): void {
+    const { request } = this.calls.shift(cost) as Call;
+    this.#counts.add(keyOf(request.topic, request.group), -1);
+  }
+
+  hasCallsFor({ topic, name }: Group): boolean {
+    return this.#counts.of(keyOf(topic, name)) > 0;
+  }
+}
+
+function keyOf(topic: string, group: string): string {
+  return `${topic} ${group}`;
+}
 
 /**
  * The decisions for one entry, in one turn of the event loop: results first, then expiries, dead letters
@@ -33,26 +65,71 @@ export class Round {
     this.#groups = groups;
     this.#changes = changes;
     this.#nowMs = nowMs;
-    this.attachments = new Attachments(changes);
+    this.attachments = new Attachments(changes, groups.deps.topics);
   }
 
-  run(queue: Deque<Call>): void {
-    const { core, cache } = this.#groups;
-    cache.beginRound();
-    for (let call = queue.peek(); call !== undefined && this.#admit(call); call = queue.peek()) {
-      queue.shift();
+  run(backlog: Backlog): void {
+    this.#groups.cache.beginRound();
+    if (backlog.areGroupsFirst) {
+      this.#serveGroups(backlog);
+      this.#admitCalls(backlog);
+      backlog.areGroupsFirst = false;
+    } else {
+      this.#admitCalls(backlog);
+      backlog.areGroupsFirst = !this.#changes.hasRoom;
+      this.#serveGroups(backlog);
     }
-    // A call that waits may extend a lease.
-    core.expire(Math.min(this.#nowMs, queue.peek()?.arrivedAtMs ?? Infinity));
+    this.#endWaits();
+  }
+
+  #admitCalls(backlog: Backlog): void {
+    const { calls } = backlog;
+    this.#steps = limits.roundStepsMax;
+    // A call that must wait holds up only the later ones of its subject.
+    const held = new Set<string>();
+    while (held.size < calls.subjectCount && this.#hasRoom()) {
+      const call = calls.peek() as Call;
+      const { subject } = call.caller;
+      if (held.has(subject)) {
+        calls.pass();
+        continue;
+      }
+      const used = this.#used;
+      if (this.#admit(call)) backlog.shift(this.#used - used);
+      else {
+        held.add(subject);
+        calls.charge(this.#used - used);
+      }
+    }
+  }
+
+  #serveGroups(backlog: Backlog): void {
+    const { calls, groups, queued } = backlog;
+    const { core } = this.#groups;
+    // A call that waits may extend a lease of its group.
+    let untilMs = this.#nowMs;
+    for (const { arrivedAtMs } of calls.firsts()) untilMs = Math.min(untilMs, arrivedAtMs);
+    core.expire(this.#nowMs, (group, dueAtMs) => dueAtMs > untilMs && backlog.hasCallsFor(group));
     this.#steps = limits.roundStepsMax;
     const { awake } = core.context;
     // A group that is woken again comes last, and has its next turn in the next round.
-    for (const group of [...awake]) {
-      if (!this.#hasRoom()) break;
-      awake.delete(group);
-      this.#serve(group);
+    for (const group of awake) {
+      if (!queued.has(group)) groups.push(group.owner, group);
+      queued.add(group);
     }
-    this.#endWaits();
+    for (let group = groups.peek(); group !== undefined && this.#hasRoom(); group = groups.peek()) {
+      const used = this.#used;
+      queued.delete(group);
+      if (awake.delete(group)) this.#serve(group);
+      groups.shift(this.#used - used);
+    }
+  }
+
+  /** The work and the bytes of this round so far, in turns. */
+  get #used(): number {
+    const { bytes, attachedBytes } = this.#changes;
+    const steps = limits.roundStepsMax - this.#steps;
+    return steps / limits.turnSteps + (bytes + attachedBytes) / limits.turnEntryBytes;
   }
 
   #hasRoom(): boolean {
@@ -61,12 +138,11 @@ export class Round {
 
   /** Returns false if the call, or the rest of its results, must wait for the next round. */
   #admit(call: Call): boolean {
-    if (!this.#hasRoom()) return false;
     this.hasCalls = true;
     this.#steps -= limits.stepsPerCall;
     const group = this.#groupFor(call);
     if (group instanceof ProglogError) {
-      call.reject(group);
+      call.reject(reported(this.#groups.deps.observer, group, call.caller.subject));
       return true;
     }
     const { results } = call.request;
@@ -89,12 +165,12 @@ export class Round {
     if (deps.topics.withId(topicId) === undefined) return topicDeleted(topic);
     const order = group?.order ?? settings.order ?? "key";
     if (order !== (settings.order ?? order)) {
-      return invalid(
+      return rejected(
         `the group "${name}" has the order "${order}", not "${settings.order}": pass the order "${order}" (on the command line, --order ${order}), use another group, or change the order with proglog group reset --order`,
       );
     }
     if (request.runRecords > 1 && order !== "partition") {
-      return invalid(`run_records above 1 needs the order "partition", not "${order}"`);
+      return rejected(`run_records above 1 needs the order "partition", not "${order}"`);
     }
     if (group !== undefined || !createsGroup(request)) return group;
     if (cursors === undefined) {
@@ -108,7 +184,9 @@ export class Round {
       order,
       epoch: randomId(deps.random),
     };
-    return attempt(() => core.create(value, cursors));
+    return attempt(() =>
+      this.#groups.deadTopics.creating(value, () => core.create(value, cursors)),
+    );
   }
 
   /** Returns false if the outputs need the next entry. */
@@ -153,6 +231,7 @@ export class Round {
     const groups = this.#groups;
     this.#steps -= limits.stepsPerCall;
     if (!groups.refresh(group)) return;
+    this.#steps -= groups.freeGone(group);
     this.#steps -= writeDeadLetters(groups, group, this.attachments);
     const calls = groups.polls.of(group);
     if (calls.size === 0 || !this.#coversTopic(group)) return;
@@ -177,6 +256,7 @@ export class Round {
     const count = deps.topics.withId(group.topicId)?.partitionCount ?? 0;
     const error = attempt(() => core.grow(group, count));
     if (error === undefined) return true;
+    reported(deps.observer, error, group.owner);
     for (const call of polls.of(group)) {
       if (call.request.results.length === 0) polls.fail(call, error);
     }
@@ -184,7 +264,7 @@ export class Round {
   }
 
   #endWaits(): void {
-    const { polls } = this.#groups;
+    const { polls, deps } = this.#groups;
     for (const group of this.#idle) {
       for (const call of polls.withoutWait(group)) this.#answerEmpty(call);
     }
@@ -192,7 +272,7 @@ export class Round {
       if (polls.groupOf(call) === undefined) continue;
       const { results, waitMs } = call.request;
       if (results.length > 0) this.#answerEmpty(call);
-      else polls.keep(call, call.arrivedAtMs + (waitMs || limits.pollGraceMs));
+      else polls.keep(call, call.arrivedAtMs + (waitMs || limits.pollGraceMs), deps.observer);
     }
     for (let steps = 0; steps < limits.roundStepsMax; steps += limits.stepsPerCall) {
       const call = polls.takeDue(this.#nowMs);

@@ -1,20 +1,17 @@
 /** Where a new group begins. */
-import { offsetOutOfRange } from "../base/index.ts";
+import { offsetOutOfRange, rejected } from "../base/index.ts";
 import type { ConsumerStart, TopicState } from "../base/index.ts";
-import { findPartition, inPartition, offsetsSince } from "../service/index.ts";
+import { inPartition, offsetsSince, partitionsFrom } from "../service/index.ts";
 import type { Topics } from "../service/index.ts";
-import { invalid } from "./request.ts";
 
 /** An offset for each partition. */
 export async function cursorsOf(
   topics: Topics,
-  { name: topic, partitionCount: length }: TopicState,
+  { name: topic, id: topicId, partitionCount: length }: TopicState,
   from: ConsumerStart,
   signal: AbortSignal | undefined,
 ): Promise<number[]> {
-  const logs = Array.from({ length }, (_, partition) =>
-    findPartition(topics, { topic, partition }),
-  );
+  const logs = partitionsFrom(topics, { topic, topicId }, 0);
   if (from === "start") return logs.map(({ lowestOffset }) => lowestOffset);
   if (from === "end") return logs.map(({ stableOffset }) => stableOffset);
   if ("getTime" in from) {
@@ -26,7 +23,7 @@ export async function cursorsOf(
     return cursors;
   }
   if (from.length !== length) {
-    throw invalid(
+    throw rejected(
       `from has ${from.length} offsets, but the topic "${topic}" has ${length} partitions: state one offset for each`,
     );
   }

@@ -1,16 +1,19 @@
 import {
-  batchEndOffset,
+  batchBaseOffset,
   CONSUMERS_TOPIC,
   decodeBatch,
   encodeBatch,
   isInternalName,
+  ProglogError,
 } from "../base/index.ts";
-import type { TargetedBatch } from "../base/index.ts";
+import type { RecordInput, TargetedBatch } from "../base/index.ts";
 import { Dispatcher, replay } from "../dispatch/index.ts";
 import type { StoredGroups } from "../dispatch/index.ts";
-import * as limits from "./limits.ts";
+import { scanTopic } from "../service/index.ts";
 import { nextTurn } from "./options.ts";
 import type { Dependencies } from "./options.ts";
+
+const DAMAGE: readonly string[] = ["DATA_LOSS", "CORRUPT_BATCH", "UNSUPPORTED_FORMAT"];
 
 /**
  * The state of all groups, as records of a topic. Only the leader writes to it, and states the offset of
@@ -33,7 +36,9 @@ export class StateLog {
   async load(signal: AbortSignal): Promise<Dispatcher> {
     const { topics, clock } = this.#deps;
     await topics.readBarrier(signal);
-    const stored = await this.#read(signal);
+    const stored = await this.#read(signal).catch((caught: unknown) => {
+      throw isDamage(caught) ? damaged(caught) : caught;
+    });
     const dispatcher = new Dispatcher(this.#deps.laneLimits);
     const steps = dispatcher.restore(stored);
     for (;;) {
@@ -44,15 +49,19 @@ export class StateLog {
     }
   }
 
-  /** Commits a record together with other batches. After a failure, load the state again. */
-  async append(record: Uint8Array, attached: readonly TargetedBatch[]): Promise<void> {
+  /** Commits a record and its errors together with other batches. After a failure, load the state again. */
+  async append(
+    record: Uint8Array,
+    errors: readonly RecordInput[],
+    attached: readonly TargetedBatch[],
+  ): Promise<void> {
     const { topics, clock } = this.#deps;
     // If the topic was deleted, a new one must not continue with a part of the state.
     const to = { topic: CONSUMERS_TOPIC, partition: 0, create: !this.exists };
-    const batch = encodeBatch([{ value: record }], { nowMs: Math.floor(clock.now()) });
+    const batch = encodeBatch([{ value: record }, ...errors], { nowMs: Math.floor(clock.now()) });
     await topics.appendAll([{ to, batch, expectedOffset: this.next }, ...attached], {});
     this.exists = true;
-    this.next += 1;
+    this.next += 1 + errors.length;
     this.grownBytes += batch.length;
   }
 
@@ -62,19 +71,33 @@ export class StateLog {
     // A user's topic with this name has no state. The ports refuse workers while it exists.
     if (log === undefined || !isInternalName(CONSUMERS_TOPIC, this.#deps.topics)) return stored;
     this.exists = true;
-    this.next = log.lowestOffset;
-    while (this.next < log.highWatermark) {
-      for (const batch of await log.read(this.next, limits.chunkBytesMax, signal)) {
-        for (const { offset, value } of decodeBatch(batch)) {
-          if (offset >= this.next) replay(stored, value ?? new Uint8Array(0), offset);
-        }
-        this.next = batchEndOffset(batch);
-        this.grownBytes += batch.length;
+    const turn = (): Promise<void> => nextTurn(this.#deps);
+    this.next = await scanTopic(log, signal, turn, (batch, from) => {
+      for (const { offset, value } of decodeBatch(batch)) {
+        // After a restore to an earlier time, the state can have errors that are erased.
+        const isErasedError = value === null && offset > batchBaseOffset(batch);
+        if (offset >= from && !isErasedError) replay(stored, value ?? new Uint8Array(0), offset);
       }
-      // Records in memory are read without a turn of the event loop.
-      await nextTurn(this.#deps);
-      signal.throwIfAborted();
-    }
+      this.grownBytes += batch.length;
+    });
     return stored;
   }
+}
+
+/** Whether reading the state again does not help, until it is repaired or deleted. */
+export function isDamage(error: unknown): error is ProglogError {
+  return error instanceof ProglogError && DAMAGE.includes(error.code);
+}
+
+/** Workers get it in answers about their own topics, so it says whose records these are. */
+function damaged(cause: ProglogError): ProglogError {
+  const remedy =
+    cause.code === "UNSUPPORTED_FORMAT"
+      ? "If a newer version has written it, upgrade this server"
+      : "Other servers of the cluster repair it if they have a copy";
+  return new ProglogError(
+    cause.code,
+    `the state of all consumers, in the topic ${CONSUMERS_TOPIC}, cannot be read: ${cause.message}. ${remedy}. Otherwise restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force, after which all consumers begin as new groups`,
+    { cause, details: { topic: CONSUMERS_TOPIC } },
+  );
 }

@@ -1,22 +1,27 @@
-import { offsetOutOfRange, ProglogError, randomId, unknownPartition } from "../base/index.ts";
+import {
+  deadTopicOf,
+  offsetOutOfRange,
+  ProglogError,
+  randomId,
+  rejected,
+  unknownPartition,
+} from "../base/index.ts";
 import { doom } from "../dispatch/index.ts";
 import type { Group, Lane, Source } from "../dispatch/index.ts";
-import { findPartition, inPartition } from "../service/index.ts";
+import { failureOf, findPartition, inPartition } from "../service/index.ts";
 import type {
   ConsumerDescription,
   ConsumerKey,
-  ConsumerLane,
   ConsumerReset,
   ConsumerSummary,
   ConsumerTable,
 } from "../service/index.ts";
 import type { ActiveGroups } from "./active-groups.ts";
-import { createDeadTopic } from "./dead-letter-writer.ts";
 import type { Leadership } from "./leadership.ts";
 import { descriptionOf, lettersOf, summaryOf, topicOf } from "./progress.ts";
-import { checkOrder, checkRange, invalid } from "./request.ts";
+import { checkOrder, checkRange } from "./request.ts";
 
-type Place = Pick<ConsumerLane, "topic" | "partition" | "offset">;
+type Place = Parameters<ConsumerTable["skip"]>[1];
 
 /** The groups as operators see and change them. */
 export class Table implements ConsumerTable {
@@ -91,16 +96,27 @@ export class Table implements ConsumerTable {
     });
   }
 
-  delete(key: ConsumerKey): Promise<void> {
-    return this.#change(key, (group) => {
+  async delete(key: ConsumerKey): Promise<void> {
+    const deleted = await this.#change(key, (group) => {
       this.#checkUnused(group);
       this.#groups.delete(group);
+      return group;
+    });
+    await this.#groups.deadTopics.leave(deleted).catch((caught: unknown) => {
+      const cause = failureOf(caught);
+      throw new ProglogError(
+        "UNAVAILABLE",
+        `the group "${key.group}" was deleted, but the topic "${deadTopicOf(deleted)}" may not have got its retention (${cause.message}): delete it when it is no longer needed`,
+        { cause, details: { retryable: "false" } },
+      );
     });
   }
 
   redrive(key: ConsumerKey): Promise<number> {
     const { core, deps } = this.#groups;
     return this.#change(key, (group) => {
+      const refusal = this.#groups.deadTopics.refusal(group);
+      if (refusal !== undefined) throw refusal;
       const letters = lettersOf(deps.topics, group);
       if (letters === undefined) return 0;
       return core.redrive(group, letters.topicId, letters.lowestOffset, letters.stableOffset);
@@ -111,7 +127,7 @@ export class Table implements ConsumerTable {
     const group = this.#find(key);
     const { source } = laneAt(group, place);
     // With its topic and its record at hand, the letter is in the entry of the change.
-    await createDeadTopic(this.#groups.deps.topics, group);
+    await this.#groups.deadTopics.prepare(group);
     const records = await this.#change(key, (found) => this.#groups.use(found).records);
     await records.fetch(source, place.offset);
     await this.#change(key, (found) => doom(laneAt(found, place), "skipped by an operator"));
@@ -122,7 +138,7 @@ export class Table implements ConsumerTable {
       const group = this.#find(key);
       this.#groups.refresh(group);
       return change(group);
-    });
+    }, this.#groups.find(key.group, key.topic)?.owner);
   }
 
   #find({ group: name, topic }: ConsumerKey): Group {
@@ -155,7 +171,7 @@ function laneAt(group: Group, { topic, partition, offset }: Place): Lane {
   for (const lane of source?.lanes.values() ?? []) {
     if (lane.hasFront && lane.from === offset) return lane;
   }
-  throw invalid(
+  throw rejected(
     `offset ${offset} in partition ${partition} of "${topic}" is not a record that the group "${group.name}" is handling or waiting for: proglog group describe shows those`,
   );
 }

@@ -4,11 +4,9 @@ import type { GroupDescription, GroupPartition, StoredOffset } from "../groups/i
 import type { ConsumerControl, GroupClaims, Topics } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
-export type Consumers = Pick<ConsumerControl, "table" | "loaded">;
-
 export interface ConsumerNamesOptions {
   readonly topics: Topics;
-  readonly consumers: Consumers;
+  readonly consumers: ConsumerControl;
   readonly clock: Clock;
   readonly observer: Observer;
 }
@@ -34,9 +32,13 @@ export class ConsumerNames {
     this.#options = options;
   }
 
-  /** Otherwise, no name seems to be used. */
+  /**
+   * Otherwise, no name seems to be used. Damaged state counts as empty: that a name may then be used by both
+   * kinds of clients does less harm than refusing all new groups.
+   */
   get isLoaded(): boolean {
-    return this.#options.consumers.table !== undefined;
+    const { table, damage } = this.#options.consumers;
+    return table !== undefined || damage !== undefined;
   }
 
   /** Waits until `isLoaded`, for a limited time. */

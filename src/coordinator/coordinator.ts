@@ -1,4 +1,4 @@
-import { GROUPS_TOPIC, ProglogError, TableUsage } from "../base/index.ts";
+import { GROUPS_TOPIC, ProglogError, reportLimit, TableUsage } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { CONSUMER, GROUP_ERROR, Groups, refusalOf, topicsOf } from "../groups/index.ts";
 import type {
@@ -10,16 +10,19 @@ import type {
   JoinReply,
   ListedGroup,
 } from "../groups/index.ts";
+import { LeaderState } from "../service/index.ts";
 import type {
   CallAccess,
   ClusterControl,
+  ConsumerControl,
   GroupClaims,
+  LeaderSession,
   Topics,
   Transactions,
 } from "../service/index.ts";
-import { notCoordinating } from "./admin-errors.ts";
+import { notCoordinating } from "./errors.ts";
 import { ConsumerNames } from "./consumer-names.ts";
-import type { Consumers, GroupOffsets } from "./consumer-names.ts";
+import type { GroupOffsets } from "./consumer-names.ts";
 import { GroupLog } from "./group-log.ts";
 import * as limits from "./limits.ts";
 import { TransactionCoordinator } from "./transaction-coordinator.ts";
@@ -28,7 +31,7 @@ export interface CoordinatorOptions {
   readonly topics: Topics;
   readonly transactions: Transactions;
   /** Their groups share one set of names with those of Kafka's clients. */
-  readonly consumers: Consumers;
+  readonly consumers: ConsumerControl;
   /** Calls back when another server may lead. Returns a function that unsubscribes. */
   readonly onLeaderChange: (listener: () => void) => () => void;
   readonly control: ClusterControl;
@@ -46,8 +49,6 @@ export interface GroupClient {
   readonly access: CallAccess | undefined;
 }
 
-const REMEDY = "Delete consumer groups that are not used any more, with proglog group delete.";
-
 /** A request without its number. */
 type Unnumbered<Request> = Request extends unknown ? Omit<Request, "request"> : never;
 type ReplyTo<Kind> = Extract<GroupReply, { readonly kind: Kind }>;
@@ -62,10 +63,8 @@ export class Coordinator {
   readonly #options: CoordinatorOptions;
   readonly #groups: Groups;
   readonly #consumers: ConsumerNames;
-  readonly #unsubscribe: () => void;
+  readonly #state: LeaderState<GroupLog>;
   readonly #replies = new Map<number, (reply: GroupReply) => void>();
-  /** Commands of operators that wait for the stored groups. */
-  readonly #loading: ((table: GroupTable | undefined) => void)[] = [];
   readonly #offsetsUsage: TableUsage;
   readonly #membersUsage: TableUsage;
   /** The same object for the same ids, because permissions are remembered by it. */
@@ -76,20 +75,18 @@ export class Coordinator {
   #onElected: (() => void) | undefined;
   /** The last term in which this server has led. */
   #lastTerm = 0;
-  /** The leadership that `#groups` knows; undefined if another server leads. */
-  #term: { readonly number: number; readonly over: AbortController; isFull: boolean } | undefined;
-  #log: GroupLog | undefined;
+  #hasWarnedOfFullTable = false;
   #cancelTimer: (() => void) | undefined;
-  #isClosed = false;
-  /** The groups are read again after a pause. */
-  #isPausing = false;
 
   constructor(options: CoordinatorOptions) {
     this.#options = options;
-    this.#groups = new Groups({ initialDelayMs: options.initialDelayMs });
+    this.#groups = new Groups({
+      initialDelayMs: options.initialDelayMs,
+      onRefused: (limit, subject) => reportLimit(options.observer, limit, subject),
+    });
     this.#consumers = new ConsumerNames(options);
-    this.#offsetsUsage = new TableUsage(options.observer, "group_offsets", REMEDY);
-    this.#membersUsage = new TableUsage(options.observer, "group_members", REMEDY);
+    this.#offsetsUsage = new TableUsage(options.observer, "group_offsets");
+    this.#membersUsage = new TableUsage(options.observer, "group_members");
     this.transactions = new TransactionCoordinator(options.transactions, {
       term: () => {
         const { topics } = options;
@@ -99,8 +96,18 @@ export class Coordinator {
       createTopic: () => this.#withLog((log) => log.createTopic()),
       letAppend: (append) => this.#letAppend(append),
     });
-    this.#unsubscribe = options.onLeaderChange(() => this.#follow());
-    this.#follow();
+    this.#state = new LeaderState({
+      ...options,
+      notLeader: notCoordinating,
+      load: (session) => this.#load(session),
+      onFailure: (caught) => {
+        const { code, message } = ProglogError.from(caught);
+        options.observer.log("warn", "kafka.groups-reloaded", { code, reason: message });
+        return { error: notCoordinating(), pauseMs: limits.groupReloadPauseMs };
+      },
+      onEnd: () => this.#depose(),
+    });
+    this.#state.follow();
   }
 
   /** The committed offsets; undefined while this server does not coordinate. */
@@ -113,12 +120,9 @@ export class Coordinator {
     this.#onElected = listener;
   }
 
-  /** Resolves with `table` when the stored groups are read, or when this server cannot read them. */
-  loaded(): Promise<GroupTable | undefined> {
-    this.#follow();
-    const isLoading = this.#term !== undefined && this.#log === undefined;
-    if (!isLoading) return Promise.resolve(this.table);
-    return new Promise((resolve) => this.#loading.push(resolve));
+  /** Waits for `table`. Rejects with `NOT_LEADER` if this server cannot read the stored groups. */
+  async loaded(): Promise<GroupTable> {
+    return (await this.#state.loaded()).table;
   }
 
   /**
@@ -154,7 +158,7 @@ export class Coordinator {
   }
 
   #pass<Kind>(groupId: string, request: GroupRequest, subject: string): Promise<ReplyTo<Kind>> {
-    this.#follow();
+    this.#state.follow();
     const isOther = this.table !== undefined && !this.has(groupId);
     const errorCode = isOther ? this.#consumers.refusal(groupId, subject) : undefined;
     if (errorCode !== undefined) {
@@ -229,9 +233,11 @@ export class Coordinator {
   #claimsOf(groupId: string): GroupClaims | undefined {
     this.#forgetUnused();
     const use = this.#groups.useOf(groupId);
-    if (use === undefined) return this.#consumers.claimsOf(groupId);
-    const { owner, isTaken, subscribed, topicIds } = use;
-    return { owner, isTaken, topics: [subscribed, ...topicIds.map((ids) => this.#namesOf(ids))] };
+    const pending = this.table === undefined ? [] : this.transactions.pendingTopicIds(groupId);
+    if (use === undefined && pending.length === 0) return this.#consumers.claimsOf(groupId);
+    const { owner = "", isTaken = false, subscribed = [], topicIds = [] } = use ?? {};
+    const committing = [...topicIds, ...pending].map((ids) => this.#namesOf(ids));
+    return { owner, isTaken, topics: [subscribed, ...committing] };
   }
 
   #namesOf(topicIds: readonly number[]): Iterable<string> {
@@ -254,10 +260,11 @@ export class Coordinator {
    */
   async rewrite(): Promise<boolean> {
     const log = this.#log;
+    if (log === undefined) return false;
     try {
-      return (await log?.writeTable()) ?? false;
+      return await log.writeTable();
     } catch (error) {
-      if (this.#log === log) this.#beginAgain(error);
+      this.#state.fail(log, error);
       return false;
     }
   }
@@ -292,81 +299,47 @@ export class Coordinator {
 
   /** Answers all requests that wait. Members then go on with the next coordinator. */
   close(): void {
-    this.#isClosed = true;
-    this.#unsubscribe();
-    this.#depose();
+    this.#state.close();
   }
 
   get #nowMs(): number {
     return this.#options.clock.monotonic();
   }
 
-  /** Begins or ends the coordination when the leader has changed. */
-  #follow(): void {
-    const { topics } = this.#options;
-    const { isLeading } = topics;
-    const { term } = topics.servers();
-    if (this.#term !== undefined && (!isLeading || this.#term.number !== term)) this.#depose();
-    const mayBegin = !this.#isClosed && !this.#isPausing;
-    if (this.#term === undefined && isLeading && mayBegin) void this.#begin(term);
+  get #log(): GroupLog | undefined {
+    return this.#state.current;
   }
 
-  async #begin(number: number): Promise<void> {
-    const over = new AbortController();
-    const term = { number, over, isFull: false };
-    this.#term = term;
+  async #load(session: LeaderSession<GroupLog>): Promise<void> {
+    this.#hasWarnedOfFullTable = false;
     this.#groups.load();
-    if (number !== this.#lastTerm) this.#onElected?.();
-    this.#lastTerm = number;
+    if (session.term !== this.#lastTerm) this.#onElected?.();
+    this.#lastTerm = session.term;
     const { topics, control, observer } = this.#options;
-    try {
-      const deleteBefore = (offset: number): Promise<unknown> => {
-        const request = { log: GROUPS_TOPIC, offset };
-        return control.ask("DeleteBefore", request);
-      };
-      const opened = await GroupLog.open({ topics, deleteBefore, observer }, over.signal);
-      if (this.#term !== term) return;
-      this.#log = opened;
-      this.#groups.elected(opened.table, this.#nowMs);
-      this.#setTimer();
-      this.#reportUsage();
-      this.#endLoading();
-    } catch (error) {
-      if (this.#term === term) this.#beginAgain(error);
-    }
+    const deleteBefore = (offset: number): Promise<unknown> =>
+      control.ask("DeleteBefore", { log: GROUPS_TOPIC, offset });
+    const log = await GroupLog.open({ topics, deleteBefore, observer }, session.signal);
+    session.signal.throwIfAborted();
+    session.provide(log);
+    this.#groups.elected(log.table, this.#nowMs);
+    this.#setTimer();
+    this.#reportUsage();
   }
 
   #depose(): void {
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
-    this.#term?.over.abort();
-    this.#term = undefined;
-    this.#log = undefined;
     this.#carryOut(this.#groups.deposed(this.#nowMs));
     this.#reportUsage();
-    this.#endLoading();
-  }
-
-  #endLoading(): void {
-    for (const resolve of this.#loading.splice(0)) resolve(this.table);
-  }
-
-  /** The state is read again, because the outcome of an entry is unknown. */
-  #beginAgain(caught: unknown): void {
-    const { code, message } = ProglogError.from(caught);
-    this.#options.observer.log("warn", "kafka.groups-reloaded", { code, reason: message });
-    this.#depose();
-    this.#isPausing = true;
-    this.#cancelTimer = this.#options.clock.after(limits.groupReloadPauseMs, () => {
-      this.#isPausing = false;
-      this.#follow();
-    });
   }
 
   #carryOut(actions: readonly GroupsAction[]): void {
     for (const action of actions) {
       if (action.kind === "reply") {
-        this.#replies.get(action.request)?.(action.body);
+        const { body } = action;
+        if (body.kind === "commit" && body.entry !== undefined)
+          this.transactions.accept(body.entry);
+        this.#replies.get(action.request)?.(body);
         this.#replies.delete(action.request);
       } else {
         void this.#append(action.token, action.payload);
@@ -384,9 +357,7 @@ export class Coordinator {
       const isCommitted = await log.append(payload).then(
         () => true,
         (error: unknown) => {
-          // Another server may coordinate if the offset was not the next one.
-          const { code, notAppended } = ProglogError.from(error);
-          if (notAppended && code !== "OFFSET_MISMATCH") return false;
+          if (isUnchangedBy(error)) return false;
           throw error;
         },
       );
@@ -394,7 +365,7 @@ export class Coordinator {
       this.#carryOut(this.#groups.appended(token, isCommitted, this.#nowMs));
       if (log.isTableDue) await log.writeTable();
     } catch (error) {
-      if (this.#log === log) this.#beginAgain(error);
+      this.#state.fail(log, error);
     }
   }
 
@@ -414,15 +385,13 @@ export class Coordinator {
 
   /** Waits for the stored groups. Reads them again if `work` fails. */
   async #withLog(work: (log: GroupLog) => Promise<void>): Promise<void> {
-    await this.loaded();
+    await this.#state.loaded();
     const log = this.#log;
     if (log === undefined) throw notCoordinating();
     try {
       await work(log);
     } catch (error) {
-      const { code, notAppended } = ProglogError.from(error);
-      const isUnchanged = notAppended && code !== "OFFSET_MISMATCH";
-      if (this.#log === log && !isUnchanged) this.#beginAgain(error);
+      if (!isUnchangedBy(error)) this.#state.fail(log, error);
       throw notCoordinating();
     }
   }
@@ -437,8 +406,8 @@ export class Coordinator {
 
   /** Once for each time that this server leads. */
   #warnOfFullTable(subject: string | undefined): void {
-    if (this.#term === undefined || this.#term.isFull) return;
-    this.#term.isFull = true;
+    if (this.#log === undefined || this.#hasWarnedOfFullTable) return;
+    this.#hasWarnedOfFullTable = true;
     const reason =
       "the offsets of a client's consumer groups have reached its share, and those of further partitions are rejected: " +
       "delete groups that are not used any more with proglog group delete";
@@ -463,4 +432,10 @@ export class Coordinator {
       });
     });
   }
+}
+
+/** Whether the groups in memory are still the stored ones. After a wrong offset, another server may coordinate. */
+function isUnchangedBy(failure: unknown): boolean {
+  const { code, notAppended } = ProglogError.from(failure);
+  return notAppended && code !== "OFFSET_MISMATCH";
 }

@@ -9,12 +9,14 @@ import {
 import type { AppendAnswer, AppendStream, AppendTarget, Observer } from "../base/index.ts";
 import { encodeEmptyEntry, GroupTable } from "../groups/index.ts";
 import type { AppliedEntry } from "../groups/index.ts";
+import { scanTopic } from "../service/index.ts";
 import type { Topics } from "../service/index.ts";
-import { notCoordinating } from "./admin-errors.ts";
+import { notCoordinating } from "./errors.ts";
 import * as limits from "./limits.ts";
 import { Phases } from "./phases.ts";
 
 const TO: AppendTarget = { topic: GROUPS_TOPIC, partition: 0, create: true };
+const decoder = new TextDecoder();
 
 interface GroupLogOptions {
   readonly topics: Topics;
@@ -128,7 +130,7 @@ export class GroupLog {
     const { topics } = this.#options;
     const partition = topics.partition(TO);
     const end = partition?.highWatermark ?? 0;
-    const stepBytes = limits.kafkaSearchStepBytes;
+    const stepBytes = limits.stateReadBytes;
     while (partition !== undefined && this.#next < end) {
       const batches =
         partition.readCached(this.#next, stepBytes) ??
@@ -227,15 +229,8 @@ async function readStored(topics: Topics, signal: AbortSignal): Promise<Stored> 
   let entries: PlacedEntry[] = [];
   let table: Uint8Array | undefined;
   const parts: Uint8Array[] = [];
-  let next = partition.lowestOffset;
-  while (next < partition.highWatermark) {
-    const batches = await partition.read(next, limits.kafkaSearchStepBytes, signal);
-    // Also behind records without a value, which are no entries.
-    for (const batch of batches) next = batchEndOffset(batch);
-    // Records in memory are read without a turn of the event loop.
-    await nextTurn();
-    signal.throwIfAborted();
-    for (const { key, ...entry } of recordsOf(batches)) {
+  const next = await scanTopic(partition, signal, nextTurn, (batch) => {
+    for (const { key, ...entry } of recordsOf([batch])) {
       if (key === "") {
         entries.push(entry);
         continue;
@@ -248,7 +243,7 @@ async function readStored(topics: Topics, signal: AbortSignal): Promise<Stored> 
       table = concatBytes(parts);
       entries = entries.filter(({ offset }) => offset >= from);
     }
-  }
+  });
   return { entries, table, next };
 }
 
@@ -261,7 +256,7 @@ function* recordsOf(
     while (cursor.next()) {
       const payload = cursor.value();
       if (payload === null) continue;
-      const key = new TextDecoder().decode(cursor.key() ?? undefined);
+      const key = decoder.decode(cursor.key() ?? undefined);
       const { offset, timestampMs: appendedAt } = cursor;
       yield { key, offset, appendedAt, payload: payload.slice() };
     }

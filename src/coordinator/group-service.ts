@@ -1,43 +1,53 @@
 import { assert, ProglogError } from "../base/index.ts";
-import type { GroupControl } from "../service/index.ts";
-import { GroupAccess } from "./admin-access.ts";
-import { notCoordinating } from "./admin-errors.ts";
-import { GroupAdmin } from "./admin.ts";
-import { Coordinator } from "./coordinator.ts";
-import type { CoordinatorOptions } from "./coordinator.ts";
-import { GroupMetrics } from "./metrics.ts";
-import type { DecodeAssignment } from "./progress.ts";
+import type { GroupTable } from "../groups/index.ts";
+import type { Coordinator } from "./coordinator.ts";
+import { notCoordinating } from "./errors.ts";
 
-export interface GroupServiceOptions extends CoordinatorOptions {
-  readonly decodeAssignment: DecodeAssignment;
+/** A coordinator that has read the stored groups. */
+export interface LoadedGroups {
+  readonly coordinator: Coordinator;
+  readonly table: GroupTable;
 }
 
-/** The consumer groups of a server: the coordinator for their members, the commands of operators, and the metrics. */
+/**
+ * Owns the coordinator of a server. A server without a Kafka port has none, because the sessions of
+ * members would end there without their fault. It gets one for the time of each `use`.
+ */
 export class GroupService {
-  /** Answers the commands of operators, also without `start`. */
-  readonly admin: GroupControl;
-  readonly #options: GroupServiceOptions;
-  readonly #access: GroupAccess;
-  readonly #metrics: GroupMetrics;
-  #coordinator: Coordinator | undefined;
+  readonly #open: () => Coordinator;
+  #running: Coordinator | undefined;
+  #borrowed: { readonly coordinator: Coordinator; users: number } | undefined;
 
-  constructor(options: GroupServiceOptions) {
-    this.#options = options;
-    const { topics, consumers, observer, decodeAssignment } = options;
-    this.#access = new GroupAccess({
-      running: () => this.#coordinator,
-      open: () => new Coordinator(options),
-    });
-    this.admin = new GroupAdmin({ topics, consumers, decodeAssignment, kafka: this.#access });
-    const table = () => this.#coordinator?.table;
-    this.#metrics = new GroupMetrics({ topics, consumers, observer, decodeAssignment, table });
+  constructor(open: () => Coordinator) {
+    this.#open = open;
+  }
+
+  /** The coordinator for Kafka's clients; undefined without a Kafka port. */
+  get running(): Coordinator | undefined {
+    return this.#running;
   }
 
   /** Coordinates from now on whenever this server leads. Call it only if members can reach this server. */
   start(): Coordinator {
-    assert(this.#coordinator === undefined, "the coordinator starts once");
-    this.#coordinator = new Coordinator(this.#options);
-    return this.#coordinator;
+    assert(this.#running === undefined, "the coordinator starts once");
+    this.#running = this.#open();
+    return this.#running;
+  }
+
+  /** Rejects with `NOT_LEADER` if this server does not lead. */
+  async use<Answer>(work: (groups: LoadedGroups) => Promise<Answer>): Promise<Answer> {
+    if (this.#running !== undefined) return work(await loaded(this.#running));
+    const borrowed = (this.#borrowed ??= { coordinator: this.#open(), users: 0 });
+    borrowed.users += 1;
+    try {
+      return await work(await loaded(borrowed.coordinator));
+    } finally {
+      borrowed.users -= 1;
+      if (borrowed.users === 0) {
+        this.#borrowed = undefined;
+        borrowed.coordinator.close();
+      }
+    }
   }
 
   /**
@@ -45,7 +55,7 @@ export class GroupService {
    * cannot both take it. Rejects with `NOT_LEADER`.
    */
   isKafkaGroup(name: string): Promise<boolean> {
-    return this.#access.use(async ({ coordinator, table }) => {
+    return this.use(async ({ coordinator, table }) => {
       // The commit of a transaction can create a group.
       const pending = await coordinator.transactions.pendingIn(new Set([name]));
       if (coordinator.table !== table) throw notCoordinating();
@@ -56,20 +66,19 @@ export class GroupService {
   /** See `Coordinator.rewrite`. Resolves with false if this server cannot coordinate now. */
   async rewrite(): Promise<boolean> {
     try {
-      return await this.#access.use(({ coordinator }) => coordinator.rewrite());
+      return await this.use(({ coordinator }) => coordinator.rewrite());
     } catch (error) {
       if (!(error instanceof ProglogError)) throw error;
       return false;
     }
   }
 
-  updateMetrics(): Promise<void> {
-    this.#coordinator?.updateUsage();
-    return this.#metrics.update();
-  }
-
   /** Answers the requests that wait for other members, and coordinates no more. */
   close(): void {
-    this.#coordinator?.close();
+    this.#running?.close();
   }
+}
+
+async function loaded(coordinator: Coordinator): Promise<LoadedGroups> {
+  return { coordinator, table: await coordinator.loaded() };
 }

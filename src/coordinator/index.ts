@@ -1,9 +1,9 @@
 /**
- * # coordinator: consumer groups on the leader
+ * # coordinator: the groups of Kafka's clients on the leader
  *
  * `groups` decides about members, rebalances and offsets. This folder drives it, as `replica` drives `raft`: it adds the
- * clock and the permissions, and stores the groups in the internal topic `__proglog_groups`. It also answers the commands
- * of operators about groups, and reports their metrics. For both, the groups of `consumers` are a second source.
+ * clock and the permissions, and stores the groups in the internal topic `__proglog_groups`. It also passes on the
+ * requests of transactional producers, because they commit offsets. The commands of operators are in `group-admin`.
  *
  * Invariants:
  *
@@ -16,5 +16,6 @@
  * This folder knows no wire protocol: `kafka` decodes the requests and the assignments.
  */
 export type { GroupOffsets } from "./consumer-names.ts";
-export type { Coordinator, GroupClient } from "./coordinator.ts";
-export { GroupService } from "./group-service.ts";
+export { Coordinator, type GroupClient } from "./coordinator.ts";
+export { notCoordinating } from "./errors.ts";
+export { GroupService, type LoadedGroups } from "./group-service.ts";

@@ -17,15 +17,3 @@ export const consumersLoadWaitMs = 5_000;
 /** The pause before the refusal of a name is logged again, and the names that are logged in that time. */
 export const groupRefusalLogEveryMs = 60_000;
 export const groupRefusalsLoggedMax = 100;
-
-/** Consumer groups in one answer to an operator, and partitions of one group. */
-export const groupsListedMax = 1_000;
-export const groupPartitionsShownMax = 10_000;
-/** The groups of each topic in a list of readers. */
-export const topicReadersListedMax = 100;
-/** The lanes of one name of consumers in such an answer. */
-export const groupLanesShownMax = 1_000;
-/** The approximate size of such an answer. */
-export const groupAnswerBytesMax: number = 1 * MiB;
-/** The name of a group in the label of a metric. Names with the same beginning share it. */
-export const groupLabelCharsMax = 249;

@@ -52,3 +52,25 @@ test("a request that has waited is not executed after an election", async () => 
   await assert.rejects(ended, { code: "NOT_LEADER" });
   assert.equal(state.ends, 0);
 });
+
+test("offsets claim their group between the commit of their transaction and the table", async () => {
+  const entry = encodeOffsetsEntry("g", [OFFSET], 1);
+  const transactions = {
+    hasIds: true,
+    allPendingOffsets: () => [],
+    pendingOffsets: () => [entry],
+    end: () => Promise.resolve(),
+  } as unknown as Transactions;
+  const coordinator: TransactionCoordinator = new TransactionCoordinator(transactions, {
+    term: () => 1,
+    createTopic: () => Promise.resolve(),
+    letAppend: async (append) => {
+      const result = await append();
+      assert.deepEqual(coordinator.pendingTopicIds("g"), [[7]]);
+      return result;
+    },
+  });
+  await coordinator.end({ ...SENDER, commit: true, raisesEpoch: false }, {});
+  await nextTurn();
+  assert.deepEqual(coordinator.pendingTopicIds("g"), []);
+});

@@ -8,7 +8,7 @@ import type {
 import { changedPartitionsIn, groupIdIn } from "../groups/index.ts";
 import type { CommitReply, GroupPartition } from "../groups/index.ts";
 import type { TransactionCall, Transactions } from "../service/index.ts";
-import { notCoordinating } from "./admin-errors.ts";
+import { notCoordinating } from "./errors.ts";
 
 /** What transactions need of the coordinator. Promises reject with `NOT_LEADER` if this server does not lead. */
 export interface TransactionGroups {
@@ -20,20 +20,30 @@ export interface TransactionGroups {
   letAppend<Result>(append: () => Promise<Result>): Promise<Result>;
 }
 
+/** What an entry with offsets is about. */
+interface Claim {
+  readonly groupId: string;
+  readonly topicIds: readonly number[];
+}
+
 /**
  * Passes the requests of transactional producers to the log, one of each transactional id at a time, and
  * connects their offsets with the groups.
  *
  * An offset is pending from the moment at which its group accepts it until its transaction has ended. A
- * member that gets the partition meanwhile must wait, or it would process the same records again.
+ * member that gets the partition meanwhile must wait, or it would process the same records again. Pending
+ * offsets claim their group like committed ones, because the commit checks no permission.
  */
 export class TransactionCoordinator {
   readonly #transactions: Transactions;
   readonly #groups: TransactionGroups;
   /** Resolves after the last request of each id that has any in progress. */
   readonly #lastRequests = new Map<string, Promise<unknown>>();
-  /** Entries that a group has accepted, until the log has them. */
-  readonly #accepted = new Set<Uint8Array>();
+  /** Entries on their way: from their group to the log, or from their commit to the table. */
+  readonly #inTransit = new Set<Uint8Array>();
+  readonly #claims = new WeakMap<Uint8Array, Claim>();
+  /** Kept for one turn of the event loop, because a list asks about each group. */
+  #topicIdsByGroup: Map<string, Set<readonly number[]>> | undefined;
 
   constructor(transactions: Transactions, groups: TransactionGroups) {
     this.#transactions = transactions;
@@ -62,26 +72,49 @@ export class TransactionCoordinator {
       await this.#groups.createTopic();
       const { errorCodes, entry } = await checkInTerm();
       if (entry === undefined) return { errorCodes };
-      this.#accepted.add(entry);
+      this.accept(entry);
       try {
         await this.#transactions.addOffsets({ ...request, entry }, call);
         return { errorCodes };
       } catch (error) {
         return { errorCodes, error };
       } finally {
-        this.#accepted.delete(entry);
+        this.#inTransit.delete(entry);
       }
     });
+  }
+
+  /** Call it at the moment at which `check` of `addOffsets` accepts the entry, before any other request. */
+  accept(entry: Uint8Array): void {
+    this.#inTransit.add(entry);
+    if (this.#topicIdsByGroup !== undefined) this.#index(entry, this.#topicIdsByGroup);
+  }
+
+  /** The topics of a group's pending offsets, in lists that stay the same objects. */
+  pendingTopicIds(groupId: string): (readonly number[])[] {
+    if (this.#topicIdsByGroup === undefined) {
+      if (!this.#transactions.hasIds) return [];
+      this.#topicIdsByGroup = new Map();
+      for (const entry of this.#pendingEntries()) this.#index(entry, this.#topicIdsByGroup);
+      setImmediate(() => (this.#topicIdsByGroup = undefined));
+    }
+    return [...(this.#topicIdsByGroup.get(groupId) ?? [])];
   }
 
   /** After a commit, the table of the groups has the offsets. */
   end(request: EndTransaction, call: TransactionCall): Promise<ProducerIdentity> {
     const { transactionalId, producer, commit } = request;
     const end = this.#inThisTerm(() => this.#transactions.end(request, call));
-    return this.#inTurn(request, () => {
-      const hasOffsets =
-        commit && this.#transactions.pendingOffsets(transactionalId, producer).length > 0;
-      return hasOffsets ? this.#groups.letAppend(end) : end();
+    return this.#inTurn(request, async () => {
+      const entries = commit
+        ? [...this.#transactions.pendingOffsets(transactionalId, producer)]
+        : [];
+      for (const entry of entries) this.#inTransit.add(entry);
+      try {
+        return await (entries.length > 0 ? this.#groups.letAppend(end) : end());
+      } finally {
+        for (const entry of entries) this.#inTransit.delete(entry);
+      }
     });
   }
 
@@ -103,8 +136,18 @@ export class TransactionCoordinator {
     return pending;
   }
 
+  #index(entry: Uint8Array, byGroup: Map<string, Set<readonly number[]>>): void {
+    const claim = this.#claims.get(entry) ?? {
+      groupId: groupIdIn(entry),
+      topicIds: [...new Set(changedPartitionsIn(entry).map(({ topicId }) => topicId))],
+    };
+    this.#claims.set(entry, claim);
+    const lists = byGroup.get(claim.groupId) ?? new Set<readonly number[]>();
+    byGroup.set(claim.groupId, lists.add(claim.topicIds));
+  }
+
   *#pendingEntries(): Generator<Uint8Array, void> {
-    yield* this.#accepted;
+    yield* this.#inTransit;
     yield* this.#transactions.allPendingOffsets();
   }
 

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { laneBytesMax, replay, StateWriter } from "./codec.ts";
-import { hashBytes, hashNumbers } from "./hash.ts";
+import { hashBytes, hashNumbers } from "../base/index.ts";
 import type { GroupValue, LaneValue, SourceValue, StoredGroups } from "./values.ts";
 
 const GROUP: GroupValue = {

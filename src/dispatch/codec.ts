@@ -14,6 +14,9 @@
  * ```
  *
  * Lanes belong to the source before them. A lease without a worker has that of the lease before it.
+ *
+ * An error can quote a record, and must be erased with it. So a lane has `ERROR_APART` in its place, and
+ * a further record repeats the lane with the text. Without that record, only the text is missing.
  */
 import { FieldReader, FieldWriter, ProglogError } from "../base/index.ts";
 import type { ConsumerOrder } from "../base/index.ts";
@@ -29,6 +32,8 @@ import type {
 } from "./values.ts";
 
 const VERSION = 1;
+/** Leaders of 0.3.0 show this text. */
+export const ERROR_APART = "the text of the error is not available";
 const ITEM = { group: 1, deleted: 2, source: 3, lane: 4, closed: 5 } as const;
 const FLAG = { front: 1, doomed: 2, trouble: 4, lease: 8, probe: 16, grant: 32 } as const;
 const FLAGS_KNOWN = 63;
@@ -37,15 +42,19 @@ const ORDERS: readonly ConsumerOrder[] = ["key", "partition", "none"];
 /** Upper bounds of the encoded sizes. A varint has at most 8 bytes, and a UTF-16 unit at most 3. */
 export const SOURCE_BYTES_MAX = 50;
 export const DELETED_BYTES_MAX = 9;
+/** The version, the key and the framing of the record with an error. */
+const ERROR_RECORD_BYTES_MAX = 64;
 
 export function groupBytesMax({ name, topic, owner }: GroupValue): number {
   return 34 + name.length + topic.length + 3 * owner.length;
 }
 
 export function laneBytesMax({ error, lease }: LaneValue): number {
-  const bytes = 92 + Math.min(3 * error.length, limits.laneErrorBytesMax);
-  if (lease === undefined) return bytes;
-  return bytes + 37 + 3 * (lease.grant.worker.length + lease.grant.requestId.length);
+  const { worker = "", requestId = "" } = lease?.grant ?? {};
+  const bytes = 92 + (lease === undefined ? 0 : 37 + 3 * (worker.length + requestId.length));
+  if (error === "") return bytes;
+  const textBytes = ERROR_APART.length + Math.min(3 * error.length, limits.laneErrorBytesMax);
+  return 2 * bytes + textBytes + SOURCE_BYTES_MAX + ERROR_RECORD_BYTES_MAX;
 }
 
 /** Writes one record. */
@@ -88,7 +97,7 @@ export class StateWriter {
     fields.u8(isCleared ? 1 : 0);
   }
 
-  lane(lane: LaneValue): void {
+  lane(lane: LaneValue, error: string = lane.error): void {
     const fields = this.#fields;
     const { lease, from } = lane;
     const hasTrouble = isTroubled(lane);
@@ -105,7 +114,7 @@ export class StateWriter {
     fields.varint(lane.count);
     fields.varint(lane.leasedTo - from);
     fields.varint(lane.sinceMs);
-    if (hasTrouble) this.#trouble(lane);
+    if (hasTrouble) this.#trouble(lane, error);
     if (lease !== undefined) this.#lease(lease, from);
   }
 
@@ -118,7 +127,7 @@ export class StateWriter {
     return this.#fields.finishAsView();
   }
 
-  #trouble(lane: LaneValue): void {
+  #trouble(lane: LaneValue, error: string): void {
     const fields = this.#fields;
     fields.varint(lane.suspectTo);
     fields.varint(lane.endedSerial);
@@ -126,7 +135,7 @@ export class StateWriter {
     fields.varint(lane.expiries);
     fields.varint(lane.expiredProbes);
     fields.varint(lane.notBeforeMs);
-    fields.shortText(lane.error);
+    fields.shortText(error);
   }
 
   #lease({ serial, from, to, grant }: LeaseValue, laneFrom: number): void {
@@ -171,7 +180,10 @@ export function replay(groups: StoredGroups, record: Uint8Array, offset: number)
     } else if (item === ITEM.lane && source !== undefined) {
       const lane = readLane(fields, grant);
       grant = lane.lease?.grant ?? grant;
-      source.lanes.set(lane.key, lane);
+      const former = source.lanes.get(lane.key);
+      const isSame =
+        lane.error === ERROR_APART && former?.from === lane.from && former.error !== "";
+      source.lanes.set(lane.key, isSame ? { ...lane, error: former.error } : lane);
     } else if (item === ITEM.closed && source !== undefined) {
       source.lanes.delete(fields.varint());
     } else {

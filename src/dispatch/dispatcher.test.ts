@@ -2,7 +2,6 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as limits from "./limits.ts";
 import type { Offered } from "./offer.ts";
-import { Quota } from "./quota.ts";
 import { Fixture } from "./testing/fixture.ts";
 
 const fronts = (offered: readonly Offered[]): number[] => offered.map(({ from }) => from);
@@ -126,16 +125,6 @@ test("when other groups have filled the table of lanes, a group still has a few"
   fixture.core.context.awake.clear();
   fixture.pass(limits.laneRoomCheckMs);
   assert.ok(fixture.core.context.awake.has(fixture.group));
-});
-
-test("a subject leaves room for the next one", () => {
-  const quota = new Quota(1_000);
-  const filled = ["ann", "bob", ""].map((subject) => {
-    let count = 0;
-    for (; quota.admits(subject, 1); count++) quota.add(subject, 1);
-    return count;
-  });
-  assert.deepEqual(filled, [750, 187, 63]);
 });
 
 /** Records at the offsets 0, 100, … 900, with gaps between them. */

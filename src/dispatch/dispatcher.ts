@@ -1,14 +1,13 @@
-import { assert, ProglogError } from "../base/index.ts";
+import { assert, limitError, type ProglogError, Quota } from "../base/index.ts";
 import type { ConsumerOrder } from "../base/index.ts";
-import { DELETED_BYTES_MAX, StateWriter } from "./codec.ts";
+import { DELETED_BYTES_MAX, ERROR_APART, StateWriter } from "./codec.ts";
 import { countSkipped, dropLane, isOpen, openLane, place } from "./lanes.ts";
 import { beginLease, endLease, grantFor } from "./leases.ts";
 import * as limits from "./limits.ts";
 import { resume } from "./offer.ts";
-import { Quota } from "./quota.ts";
 import { expire } from "./results.ts";
 import { Changes, Context, Group, Source } from "./state.ts";
-import type { LaneLimits, Report } from "./state.ts";
+import type { Lane, LaneLimits, Report } from "./state.ts";
 import { DEAD_LETTERS } from "./values.ts";
 import type { GroupValue, LaneValue, StoredGroups } from "./values.ts";
 
@@ -19,9 +18,18 @@ export interface Moment {
   readonly offset: number;
 }
 
+/** A record of the state with the error of the record at `offset`. The state is valid without it. */
+export interface StoredError {
+  readonly source: Source;
+  readonly offset: number;
+  readonly record: Uint8Array;
+}
+
 /** What the driver must commit before it answers. */
 export interface StateEntry {
   readonly record: Uint8Array;
+  /** They follow `record`. */
+  readonly errors: readonly StoredError[];
   readonly reports: ReadonlyMap<Group, Report>;
 }
 
@@ -37,6 +45,8 @@ export class Dispatcher {
   readonly #groups = new Map<string, Map<string, Group>>();
   /** The same by topic. */
   readonly #readers = new Map<string, Set<Group>>();
+  /** The errors that this leader has stored. Each record of one takes a range if it is erased. */
+  readonly #storedErrors = new WeakMap<Lane, { readonly from: number; readonly error: string }>();
   #lastId = 0;
 
   constructor(laneLimits?: LaneLimits) {
@@ -177,18 +187,29 @@ export class Dispatcher {
     dead.redriveTopicId = dead.redriveTo = 0;
   }
 
-  /** Ends the leases and waits that were due at this time, as far as the entry has room. */
-  expire(untilMs: number): void {
+  /**
+   * Ends the leases and waits that were due at this time, as far as the entry has room. A lease stays for
+   * a later call of this method if `mayBeExtended`.
+   */
+  expire(untilMs: number, mayBeExtended?: (group: Group, dueAtMs: number) => boolean): void {
     const { timers, changes } = this.context;
-    for (let steps = 0; steps < limits.groupStepsPerTurn && changes.hasRoom; steps++) {
+    const spared = new Map<Lane, number>();
+    for (
+      let steps = 0;
+      steps - spared.size < limits.groupStepsPerTurn && changes.hasRoom;
+      steps++
+    ) {
+      const dueAtMs = timers.firstAtMs;
       const due = timers.takeDue(untilMs);
-      if (due === undefined) return;
+      if (due === undefined) break;
       if (due instanceof Group) {
         due.wakeAtMs = Infinity;
         due.wake();
       } else if (due.lease === undefined) resume(due);
+      else if (mayBeExtended?.(due.source.group, dueAtMs) === true) spared.set(due, dueAtMs);
       else expire(due, due.lease);
     }
+    for (const [lane, dueAtMs] of spared) timers.set(lane, dueAtMs);
   }
 
   /**
@@ -204,6 +225,7 @@ export class Dispatcher {
       this.#changeWhole(group);
       for (const lane of group.sources.flatMap(({ lanes }) => [...lanes.values()])) {
         if (isFull()) yield;
+        this.#storedErrors.delete(lane);
         if (isOpen(lane)) this.context.changes.lane(lane);
       }
     }
@@ -214,6 +236,7 @@ export class Dispatcher {
     const { changes } = this.context;
     this.context.changes = new Changes();
     const writer = new StateWriter(1 + Math.ceil(changes.bytes / 4));
+    const errors: StoredError[] = [];
     for (const id of changes.deleted) writer.deleted(id);
     for (const group of changes.groups) if (!group.isDeleted) writer.group(group);
     for (const [source, { isCleared, lanes }] of changes.sources) {
@@ -221,11 +244,20 @@ export class Dispatcher {
       writer.source(source.group.id, source, isCleared);
       for (const lane of lanes) {
         lane.changedBytes = 0;
-        if (isOpen(lane)) writer.lane(lane);
+        if (isOpen(lane)) writer.lane(lane, lane.error && ERROR_APART);
         else writer.closed(lane.key);
+        if (isOpen(lane) && this.#hasNewError(lane)) errors.push(storedErrorOf(lane));
       }
     }
-    return { record: writer.finish(), reports: changes.reports };
+    return { record: writer.finish(), errors, reports: changes.reports };
+  }
+
+  #hasNewError(lane: Lane): boolean {
+    const { from, error } = lane;
+    const stored = this.#storedErrors.get(lane);
+    if (error === "") this.#storedErrors.delete(lane);
+    else this.#storedErrors.set(lane, { from, error });
+    return error !== "" && (stored?.from !== from || stored.error !== error);
   }
 
   #add(value: GroupValue): Group {
@@ -266,6 +298,14 @@ export function lowestOf({ cursor, lanes }: Source): number {
   return lowest;
 }
 
+function storedErrorOf(lane: Lane): StoredError {
+  const { source, from: offset } = lane;
+  const writer = new StateWriter();
+  writer.source(source.group.id, source, false);
+  writer.lane(lane);
+  return { source, offset, record: writer.finish() };
+}
+
 function dropLanes(source: Source): void {
   for (const lane of source.lanes.values()) {
     endLease(lane);
@@ -301,10 +341,10 @@ function restoreLane(source: Source, value: LaneValue): void {
   beginLease(lane, { serial, from, to, isProbe, grant: grantFor(group, grant) });
 }
 
-function noRoom({ name }: Pick<GroupValue, "name">, what: string): ProglogError {
-  return new ProglogError(
-    "RESOURCE_EXHAUSTED",
-    `there is no room for the group "${name}": the consumers of its client have their share of ${what}. Delete groups that are not used with proglog group delete`,
+function noRoom({ name }: Pick<GroupValue, "name">, what: "groups" | "partitions"): ProglogError {
+  return limitError(
+    `consumer_${what}`,
+    `there is no room for the group "${name}": the consumers of its client have their share of ${what}. Delete groups that are not used with proglog group delete, and the topics of dead letters that deleted groups have left`,
     { details: { retryable: "false" } },
   );
 }

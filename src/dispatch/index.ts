@@ -19,11 +19,9 @@
  * Begin with `values.ts` and `state.ts`; then `offer.ts` gives leases, and `results.ts` ends them.
  */
 export { replay } from "./codec.ts";
-export { Dispatcher, lowestOf, type StateEntry } from "./dispatcher.ts";
-export { hashBytes } from "./hash.ts";
-export { finish, place } from "./lanes.ts";
+export { Dispatcher, lowestOf, type StateEntry, type StoredError } from "./dispatcher.ts";
+export { finish, forgetError, isOpen, isWaiting, place, skipFront } from "./lanes.ts";
 export { type Leased, leasesOfRequest, Offer, type Offered, type Poll } from "./offer.ts";
-export { Quota } from "./quota.ts";
 export {
   type Found,
   holeAt,

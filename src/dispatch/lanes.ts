@@ -2,8 +2,8 @@
 import { Deque } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
-import { NO_KEY } from "./records.ts";
-import type { Hole } from "./records.ts";
+import { holeAt, NO_KEY } from "./records.ts";
+import type { Hole, SourceRecords } from "./records.ts";
 import { Lane } from "./state.ts";
 import type { Group, Source } from "./state.ts";
 
@@ -130,6 +130,26 @@ export function passHole(lane: Lane, { to, isGap }: Hole): void {
   }
   lane.from = to;
   group.context.changes.lane(lane);
+}
+
+/** Passes a first record that no longer exists. The next one does not wait for its next attempt. */
+export function skipFront(lane: Lane, records: SourceRecords): void {
+  lane.notBeforeMs = 0;
+  if (lane.source.group.order === "partition") passHole(lane, holeAt(records, lane.from, "front"));
+  else finish(lane, lane.from + 1, "skipped");
+  place(lane);
+}
+
+/** For a first record that is erased: the error may quote it. */
+export function forgetError(lane: Lane): void {
+  if (lane.error === "") return;
+  lane.error = "";
+  lane.source.group.context.changes.lane(lane);
+}
+
+/** Whether the first record has failed or was postponed. */
+export function isWaiting({ failures, expiries, notBeforeMs, isDoomed }: Lane): boolean {
+  return failures + expiries + notBeforeMs > 0 || isDoomed;
 }
 
 export function countSkipped(source: Source, count: number): void {

@@ -12,8 +12,6 @@ export const groupLanesMax = 20_000;
 export const groupLanesMin = 16;
 /** The interval at which a group without room for a lane looks again. */
 export const laneRoomCheckMs = 1_000;
-/** A subject may use this multiple of what is still free in a table: alone, three quarters of it. */
-export const consumerShareOfFree = 3;
 
 /** The offsets that one lane remembers, and all lanes. The scanner finds the others again. */
 export const laneOffsetsMax = 1_024;

@@ -2,7 +2,7 @@
 import type { LeasedRecord } from "../base/index.ts";
 import { advance } from "./cursor.ts";
 import type { Budget } from "./cursor.ts";
-import { finish, makeReady, passHole, place } from "./lanes.ts";
+import { makeReady, skipFront } from "./lanes.ts";
 import { beginLease, extendLease, grantFor, parkIfTwinned } from "./leases.ts";
 import * as limits from "./limits.ts";
 import { unlink } from "./list.ts";
@@ -190,11 +190,9 @@ export class Offer implements Budget {
       // A worker is drained for a probe, and waits for it.
       if (!lane.isSuspect) group.unread.push(lane);
     } else if (found.kind === "gone") {
-      if (group.order === "partition") passHole(lane, holeAt(records, lane.from, "front"));
-      else finish(lane, lane.from + 1, "skipped");
+      skipFront(lane, records);
       // The partition's cursor has waited for its lane.
       if (group.order === "partition" && lane.count === 0) this.#sources?.push(lane.source);
-      place(lane);
     } else if (found.kind === "unfit") {
       refuseFront(lane, found.reason, poll);
     } else {

@@ -1,4 +1,5 @@
 /** The records of a partition as the core sees them. The driver reads them, and answers from memory. */
+import { firstIndexWhere } from "../base/index.ts";
 import type { LeasedRecord, ProglogError } from "../base/index.ts";
 
 /** In place of the hash of a key. */
@@ -59,11 +60,5 @@ export function indexAt(
   offset: number,
 ): number {
   if (offsets[offset - from] === offset) return offset - from;
-  let low = 0;
-  for (let high = offsets.length; low < high;) {
-    const middle = (low + high) >>> 1;
-    if ((offsets[middle] as number) < offset) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return firstIndexWhere(offsets.length, (at) => (offsets[at] as number) >= offset);
 }

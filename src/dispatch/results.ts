@@ -1,6 +1,6 @@
 /** What the result of a worker, or the lack of one, does to a lane. */
+import { backoffMs, hashNumbers } from "../base/index.ts";
 import type { WorkResult } from "../base/index.ts";
-import { hashNumbers } from "./hash.ts";
 import { finish, place } from "./lanes.ts";
 import { endLease, extendLease } from "./leases.ts";
 import * as limits from "./limits.ts";
@@ -131,7 +131,7 @@ function giveBack(
   lane.error = shortened(outputsError ?? error);
   changes.reportOf(group).failed += 1;
   if (outcome === "reject" || lane.failures >= policy.attempts) lane.isDoomed = true;
-  else lane.notBeforeMs = wallMs + (delayMs ?? backoffMs(lane, lane.failures, policy));
+  else lane.notBeforeMs = wallMs + (delayMs ?? retryDelayMs(lane, lane.failures, policy));
 }
 
 /** An expiry uses no attempt: another record may have ended the worker's process. */
@@ -147,7 +147,7 @@ export function expire(lane: Lane, { to, isProbe, grant }: LaneLease): void {
     if (isProbe && lane.expiredProbes >= limits.expiredProbesMax) {
       lane.error = `the lease expired ${lane.expiries} times: the handler blocks or ends its process`;
       if (!grant.isEndless) lane.isDoomed = true;
-      else lane.notBeforeMs = wallMs + backoffMs(lane, lane.expiredProbes, DEFAULT_POLICY);
+      else lane.notBeforeMs = wallMs + retryDelayMs(lane, lane.expiredProbes, DEFAULT_POLICY);
     }
   }
   changes.lane(lane);
@@ -183,11 +183,11 @@ export function doom(lane: Lane, reason: string): void {
 }
 
 /** The jitter is a hash, because the core has no randomness. */
-function backoffMs(lane: Lane, failures: number, policy: RetryPolicy): number {
-  const doubled = policy.delayMsMin * 2 ** Math.min(failures - 1, 40);
+function retryDelayMs(lane: Lane, failures: number, policy: RetryPolicy): number {
+  const doubled = backoffMs(failures, policy.delayMsMin, policy.delayMsMax);
   const chance = hashNumbers([lane.source.group.epoch, lane.key, lane.from, failures]) / 2 ** 53;
   const jitter = 1 + limits.backoffJitterRatio * (2 * chance - 1);
-  return Math.min(Math.round(Math.min(doubled, policy.delayMsMax) * jitter), limits.laneDelayMsMax);
+  return Math.min(Math.round(doubled * jitter), limits.laneDelayMsMax);
 }
 
 const encoder = new TextEncoder();

@@ -1,10 +1,9 @@
 /** The state of all groups in memory. It includes the changes whose entry is not committed yet. */
-import { Deadlines } from "../base/index.ts";
+import { Deadlines, Quota } from "../base/index.ts";
 import type { ConsumerOrder, Deque } from "../base/index.ts";
 import { groupBytesMax, laneBytesMax, SOURCE_BYTES_MAX } from "./codec.ts";
 import * as limits from "./limits.ts";
 import { List } from "./list.ts";
-import { Quota } from "./quota.ts";
 import { DEAD_LETTERS } from "./values.ts";
 import type { GrantValue, GroupValue, LaneValue, LeaseValue, SourceValue } from "./values.ts";
 

@@ -3,7 +3,7 @@
  * Its last part is a hash with the group's epoch, which workers do not know. That rejects tokens that
  * were changed or belong to another group. It is no defence against a client that may lease the records.
  */
-import { hashNumbers } from "./hash.ts";
+import { hashNumbers } from "../base/index.ts";
 import { readNumbers, writeNumbers } from "./token-text.ts";
 import type { Group, Lane, Source } from "./state.ts";
 import type { LeaseValue } from "./values.ts";

@@ -4,10 +4,10 @@ import {
   batchEndOffset,
   DEFAULT_TARGET,
   heldRange,
+  invalid,
   isCompressed,
   offsetOutOfRange,
   partitionEnds,
-  ProglogError,
   reportIncomplete,
 } from "../base/index.ts";
 import type { IncompleteOptions, ProducerRecord, TopicPartition } from "../base/index.ts";
@@ -96,10 +96,7 @@ export abstract class EmbeddedRecords {
   /** Returns the record at an offset. Throws `OFFSET_OUT_OF_RANGE` if it does not exist. */
   async read(offset: number): Promise<EmbeddedRecord> {
     if (!Number.isSafeInteger(offset) || offset < 0) {
-      throw new ProglogError(
-        "INVALID_ARGUMENT",
-        `an offset must be an integer from 0, not ${offset}`,
-      );
+      throw invalid(`an offset must be an integer from 0, not ${offset}`);
     }
     const found = this.#find();
     const { lowestOffset, highWatermark, stableOffset } = found;
@@ -175,7 +172,7 @@ export abstract class EmbeddedRecords {
     if (from === undefined) return found.lowestOffset;
     if (typeof from === "number") return from;
     if (Number.isNaN(from.getTime())) {
-      throw new ProglogError("INVALID_ARGUMENT", '"from" is an invalid Date');
+      throw invalid('"from" is an invalid Date');
     }
     return (await found.offsetAtTime(from.getTime())) ?? found.highWatermark;
   }

@@ -3,6 +3,8 @@
  * to reach all members with high probability (SWIM, section 4.1).
  */
 
+import { firstIndexWhere } from "../base/index.ts";
+
 export interface Broadcast {
   readonly bytes: Uint8Array;
   /** A newer broadcast with the same subject replaces this one. */
@@ -95,13 +97,8 @@ export class BroadcastQueue {
 
   /** The position of a broadcast, or where it would be inserted. No two are equal. */
   #placeOf(queued: Queued): number {
-    let low = 0;
-    for (let high = this.#queue.length; low < high;) {
-      const middle = (low + high) >> 1;
-      if (isBefore(this.#queue[middle] as Queued, queued)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    const queue = this.#queue;
+    return firstIndexWhere(queue.length, (at) => !isBefore(queue[at] as Queued, queued));
   }
 
   #finish(queued: Queued): void {

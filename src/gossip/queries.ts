@@ -1,4 +1,4 @@
-import { ProglogError } from "../base/index.ts";
+import { invalid, ProglogError } from "../base/index.ts";
 import type { Context } from "./context.ts";
 import { matchesExpression } from "./expression.ts";
 import * as limits from "./limits.ts";
@@ -80,10 +80,7 @@ export class Queries {
       limits.gossipQueryTimeoutMsMax,
     );
     if (!(timeoutMs > 0)) {
-      throw new ProglogError(
-        "INVALID_ARGUMENT",
-        `the query timeout must be above 0, not ${timeoutMs} ms`,
-      );
+      throw invalid(`the query timeout must be above 0, not ${timeoutMs} ms`);
     }
     const query: Query = {
       kind: "query",
@@ -101,7 +98,7 @@ export class Queries {
     const bytes = this.#context.codec.encodeSerf(query).length;
     if (bytes > limits.gossipQueryBytesMax) {
       const sentence = `the encoded query has ${bytes} bytes; the limit is ${limits.gossipQueryBytesMax}`;
-      throw new ProglogError("INVALID_ARGUMENT", sentence);
+      throw invalid(sentence);
     }
     const { time } = query;
     this.clock.increment();
@@ -159,13 +156,13 @@ export class Queries {
       throw new ProglogError("DEADLINE_EXCEEDED", "the query has ended");
     }
     if (this.#answered.has(query)) {
-      throw new ProglogError("INVALID_ARGUMENT", "the query was already answered");
+      throw invalid("the query was already answered");
     }
     const response = this.#response(query, false, payload);
     const bytes = this.#context.codec.encodeSerf(response).length;
     if (bytes > limits.gossipQueryBytesMax) {
       const sentence = `the encoded answer has ${bytes} bytes; the limit is ${limits.gossipQueryBytesMax}`;
-      throw new ProglogError("INVALID_ARGUMENT", sentence);
+      throw invalid(sentence);
     }
     this.#answered.add(query);
     this.#reply(query, response);

@@ -212,3 +212,36 @@ export class Outbox {
     return ready;
   }
 }
+
+/** What `membership` tells its subscribers and tools. */
+export type MembershipEvent =
+  | { readonly kind: "join" | "leave" | "failed" | "update" | "reap"; readonly member: Member }
+  | {
+      readonly kind: "user";
+      readonly name: string;
+      readonly payload: Uint8Array;
+      /** Lamport time of the event. */
+      readonly time: number;
+      readonly coalesce: boolean;
+    }
+  /** A query of another member. `membership.respond(query, payload)` answers it. */
+  | { readonly kind: "query"; readonly query: IncomingQuery }
+  /** `count` events were dropped because the reader was slow. `members()` has the current state. */
+  | { readonly kind: "lost"; readonly count: number };
+
+export type QueryAnswer =
+  | { readonly kind: "ack"; readonly from: string }
+  | { readonly kind: "response"; readonly from: string; readonly payload: Uint8Array };
+
+/** The result of a key operation on all members. */
+export interface KeyReport {
+  /** Number of members, and of those that answered. A failure is an answer too. */
+  readonly asked: number;
+  readonly answered: number;
+  readonly failed: number;
+  /** Messages of members by their names, mostly about failures. */
+  readonly messages: ReadonlyMap<string, string>;
+  /** Keys in base64, with the number of members that have each, and of those that encrypt with each. */
+  readonly keys: ReadonlyMap<string, number>;
+  readonly primaryKeys: ReadonlyMap<string, number>;
+}

@@ -7,11 +7,12 @@ import { GROUP_ERROR } from "./error-codes.ts";
 import type { GroupEvent, GroupRequest } from "./event.ts";
 import * as limits from "./limits.ts";
 import type { GroupUse } from "./owner.ts";
-import { GroupQuota, type GroupsUsage } from "./quota.ts";
+import { GroupQuota, type GroupsUsage, type OnRefused } from "./quota.ts";
 import { refusalOf } from "./replies.ts";
 import type { GroupTable } from "./table.ts";
 
 export interface GroupsOptions {
+  readonly onRefused?: OnRefused | undefined;
   /** See `limits.groupInitialDelayMs`, the default. 0 for a server for development. */
   readonly initialDelayMs?: number;
 }
@@ -36,6 +37,7 @@ export type ListedGroup = Pick<GroupDescription, "groupId" | "protocolType" | "g
  */
 export class Groups {
   readonly #initialDelayMs: number;
+  readonly #onRefused: OnRefused | undefined;
   readonly #cores = new Map<string, GroupCore>();
   readonly #deadlines = new Deadlines<GroupCore>();
   /** The group of each entry whose outcome is not known. */
@@ -43,7 +45,8 @@ export class Groups {
   #standing: "follower" | "loading" | GroupHost = "follower";
   #lastToken = 0;
 
-  constructor({ initialDelayMs = limits.groupInitialDelayMs }: GroupsOptions = {}) {
+  constructor({ initialDelayMs = limits.groupInitialDelayMs, onRefused }: GroupsOptions = {}) {
+    this.#onRefused = onRefused;
     this.#initialDelayMs = initialDelayMs;
   }
 
@@ -91,7 +94,7 @@ export class Groups {
       initialDelayMs: this.#initialDelayMs,
       nextToken: () => ++this.#lastToken,
       table,
-      quota: new GroupQuota(table),
+      quota: new GroupQuota(table, this.#onRefused),
     };
     this.#standing = host;
     for (const groupId of table.groupIds) {
@@ -166,7 +169,7 @@ export class Groups {
   /** Whether a request of this subject could be refused for lack of room in the table. */
   isShortOfRoom(groupId: string, subject: string): boolean {
     const owner = this.#cores.get(groupId)?.owner ?? this.#host?.table.owner(groupId);
-    return this.#host?.quota.admits({ owner: owner || subject, subject }, "offsets", 1) === false;
+    return this.#host?.quota.fits({ owner: owner || subject, subject }, "offsets", 1) === false;
   }
 
   /** All groups, for ListGroups; none if this server does not lead. */

@@ -1,9 +1,12 @@
-import { Shares } from "../base/index.ts";
+import { shareRatio, Shares } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import type { GroupTable } from "./table.ts";
 
 /** What the bytes in the table are for. */
 export type Growth = "offsets" | "members" | "assignments";
+
+/** Hears of each request that finds no room in the share of a subject. */
+export type OnRefused = (limit: "group_offsets" | "group_members", subject: string) => void;
 
 /** The owner of a group, and the subject of the present request. */
 interface Asking {
@@ -24,21 +27,21 @@ const OF_OTHERS = 1 / 2;
 
 /**
  * Decides whether a group may grow. A group counts for its owner, and a subject's share is a fixed
- * part of the room that is still free. So the largest user is refused first, and leaves room for the
- * next one, however many there are. (Switches share their buffers by this rule: Choudhury and Hahne,
- * "Dynamic queue length thresholds", 1998.)
+ * part of the room that is still free (`shareRatio`).
  *
  * The part is smallest for offsets, so that groups can still get members when no further offsets fit,
  * and largest for assignments, so that admitted members can complete their rebalance.
  */
 export class GroupQuota {
   readonly #table: GroupTable;
+  readonly #onRefused: OnRefused | undefined;
   /** The memory for groups with members or requests. */
   readonly held: Shares = new Shares();
   /** The growth of the table by entries that are not committed yet. */
   readonly reserved: Shares = new Shares();
 
-  constructor(table: GroupTable) {
+  constructor(table: GroupTable, onRefused?: OnRefused) {
+    this.#onRefused = onRefused;
     this.#table = table;
   }
 
@@ -54,8 +57,15 @@ export class GroupQuota {
     };
   }
 
+  /** Like `fits`, for a request that is refused otherwise. */
+  admits(asking: Asking, growth: Growth, bytes: number): boolean {
+    if (this.fits(asking, growth, bytes)) return true;
+    this.#onRefused?.(growth === "offsets" ? "group_offsets" : "group_members", asking.owner);
+    return false;
+  }
+
   /** Whether the group may grow by these bytes. A change that needs no further bytes always fits. */
-  admits({ owner, subject }: Asking, growth: Growth, bytes: number): boolean {
+  fits({ owner, subject }: Asking, growth: Growth, bytes: number): boolean {
     if (bytes <= 0) return true;
     const ratioMax = subject === owner || subject === "" || owner === "" ? 1 : OF_OTHERS;
     if (growth === "members") {
@@ -83,7 +93,7 @@ export class GroupQuota {
     const { shares } = this.#table;
     const used = shares.of(subject) + this.reserved.of(subject);
     const ofOthers = shares.total + this.reserved.total - used;
-    return ratioOf(
+    return shareRatio(
       used + bytes,
       limits.groupTableBytesMax - ofOthers,
       limits.groupSharesOfFree[growth],
@@ -92,11 +102,6 @@ export class GroupQuota {
 
   #heldRatio(subject: string, bytes: number): number {
     const used = this.held.of(subject);
-    return ratioOf(used + bytes, limits.groupsHeldBytesMax - (this.held.total - used), 1);
+    return shareRatio(used + bytes, limits.groupsHeldBytesMax - (this.held.total - used), 1);
   }
-}
-
-/** `room` is what others have left. The share is used up when `used = part × (room − used)`. */
-function ratioOf(used: number, room: number, part: number): number {
-  return room <= 0 ? Infinity : (used * (1 + part)) / (room * part);
 }

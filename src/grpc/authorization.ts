@@ -21,10 +21,10 @@ export function authorizing(gate: Gate, connections: GrpcConnections): ServerInt
     // Headers name no topic or group, so the handlers check those.
     const refusal = access.refusalAtStart();
     if (refusal !== undefined) return new RefusedCall(call, refusal);
+    if (beginning !== undefined) beginning.access = access;
     if (beginning === undefined || permission === undefined || permission.scope === "none") {
       return call as unknown as ServerInterceptingCall;
     }
-    beginning.access = access;
     if (requestStream || responseStream) {
       return new RevocableStream(call, beginning.stream, (revoke) => gate.watch(access, revoke));
     }

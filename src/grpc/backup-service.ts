@@ -1,13 +1,20 @@
 import type { ServerDuplexStream } from "@grpc/grpc-js";
 import { decodeBackupRequest, encodeBackupResponse } from "../api/index.ts";
 import type { BackupRequest, BackupResponse } from "../api/index.ts";
-import { ProglogError, Shares } from "../base/index.ts";
+import {
+  limitError,
+  onAbort,
+  ProglogError,
+  reported,
+  Shares,
+  unlessAborted,
+} from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import type { BackupControl } from "../service/index.ts";
 import { signalOf, statusWith } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
-import { inRoomOf, openCallOf } from "./open-call.ts";
+import { inRoomOf, openCallOf, subjectOf } from "./open-call.ts";
 
 type Call = ServerDuplexStream<Buffer, Buffer>;
 
@@ -40,7 +47,7 @@ export class BackupService {
   }
 
   async #serve(call: Call): Promise<void> {
-    const subject = openCallOf(call)?.connection.caller?.subject ?? "";
+    const subject = subjectOf(call);
     const refusal = this.#stopped ?? this.#refusalOf(subject);
     if (refusal !== undefined) {
       call.emit("error", this.#statusOf(refusal, call));
@@ -57,7 +64,7 @@ export class BackupService {
     };
     this.#ends.add(end);
     this.#running.add(subject, 1);
-    signalOf(call).addEventListener("abort", () => end());
+    onAbort(signalOf(call), () => end());
     // It reads all records of all topics, so it is logged like an operator's change.
     this.#observer.log("info", "backup.started", { subject, peer: call.getPeer() });
     try {
@@ -79,7 +86,7 @@ export class BackupService {
     if (!isOwn && this.#running.total < backupsMax) return undefined;
     const limit = isOwn ? `${backupsPerSubjectMax} backups of one client` : `${backupsMax} backups`;
     const message = `this server runs at most ${limit} at a time. Try again when one has ended`;
-    return new ProglogError("RESOURCE_EXHAUSTED", message);
+    return reported(this.#observer, limitError("backups", message), subject);
   }
 
   async *#answer(request: BackupRequest, signal: AbortSignal): AsyncGenerator<BackupResponse> {
@@ -102,7 +109,7 @@ export class BackupService {
 async function* requestsOf(call: Call, signal: AbortSignal): AsyncGenerator<Buffer> {
   let wake = (): void => undefined;
   call.on("readable", () => wake()).on("end", () => wake());
-  signal.addEventListener("abort", () => wake());
+  onAbort(signal, () => wake());
   while (!call.readableEnded && !signal.aborted) {
     const bytes = call.read() as Buffer | null;
     if (bytes === null) await new Promise<void>((resolve) => (wake = resolve));
@@ -123,14 +130,7 @@ async function send(call: Call, response: BackupResponse, signal: AbortSignal): 
     },
   );
   signal.throwIfAborted();
-  await new Promise<void>((resolve) => {
-    const sent = (): void => {
-      signal.removeEventListener("abort", sent);
-      resolve();
-    };
-    signal.addEventListener("abort", sent);
-    call.write(message, sent);
-  });
+  await unlessAborted(new Promise((sent) => call.write(message, sent)), signal);
   signal.throwIfAborted();
   open?.holdAnswer(-message.length);
 }

@@ -1,7 +1,7 @@
 import type { handleUnaryCall, sendUnaryData, ServerUnaryCall } from "@grpc/grpc-js";
 import { GRPC_STATUS, toServiceError, WIRE_STATUS } from "../api/index.ts";
 import type { ServiceStatus } from "../api/index.ts";
-import { DEFAULT_TOPIC, isError, ProglogError } from "../base/index.ts";
+import { isError, ProglogError } from "../base/index.ts";
 import type { AppendOrigin, Observer } from "../base/index.ts";
 import { failureOf } from "../service/index.ts";
 import { openCallOf } from "./open-call.ts";
@@ -119,14 +119,6 @@ export function signalOf(call: Cancellable): AbortSignal {
 export function lazySignalOf(call: Cancellable): () => AbortSignal {
   let signal: AbortSignal | undefined;
   return () => (signal ??= signalOf(call));
-}
-
-/** Throws `UNKNOWN_LOG` unless the name is empty or that of the only log, `default`. */
-export function checkLogName(name: string): void {
-  if (name === "" || name === DEFAULT_TOPIC) return;
-  throw new ProglogError("UNKNOWN_LOG", `there is no log named ${JSON.stringify(name)}`, {
-    details: { log: name },
-  });
 }
 
 interface Call {

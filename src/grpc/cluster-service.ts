@@ -1,10 +1,11 @@
 import type { handleUnaryCall } from "@grpc/grpc-js";
-import { CONTROL_METHODS, mapControlMethods } from "../api/index.ts";
-import type { ControlMethod, ControlMethodName } from "../api/index.ts";
-import { checkNotInternal } from "../base/index.ts";
-import type { Observer, ProglogError, TopicLookup } from "../base/index.ts";
-import type { ClusterControl } from "../service/index.ts";
-import { checkLogName, statusWith, unary } from "./calls.ts";
+import { CONTROL_METHODS } from "../api/index.ts";
+import type { Observer, ProglogError } from "../base/index.ts";
+import { mapMethods } from "../methods/index.ts";
+import type { ControlMethodName } from "../methods/index.ts";
+import { callMethod } from "../service/index.ts";
+import type { MethodHost } from "../service/index.ts";
+import { signalOf, statusWith, unary } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import { openCallOf } from "./open-call.ts";
 
@@ -12,20 +13,18 @@ type Handlers = Readonly<Record<ControlMethodName, handleUnaryCall<Buffer, Buffe
 
 /** The methods of `cluster.v1.Cluster` over one cluster. */
 export class ClusterService {
-  readonly #control: ClusterControl;
-  readonly #topics: TopicLookup;
+  readonly #host: MethodHost;
   readonly #statusOf: StatusOf;
   #stopped: ProglogError | undefined;
 
-  constructor(control: ClusterControl, topics: TopicLookup, observer: Observer) {
-    this.#topics = topics;
-    this.#control = control;
+  constructor(host: MethodHost, observer: Observer) {
+    this.#host = host;
     this.#statusOf = statusWith(observer);
   }
 
   /** The implementation of `CLUSTER_METHODS` for `server.addService`. */
   handlers(): Handlers {
-    return mapControlMethods((name) => this.#answering(name));
+    return mapMethods((name) => this.#answering(name));
   }
 
   /** Rejects further changes. `GetStatus` is still answered. */
@@ -34,23 +33,12 @@ export class ClusterService {
   }
 
   #answering<Name extends ControlMethodName>(name: Name): Handlers[Name] {
-    const method: ControlMethod<Name> = CONTROL_METHODS[name];
+    const { decodeRequest, encodeResponse } = CONTROL_METHODS[name];
     return unary(this.#statusOf, async (bytes, call) => {
       if (this.#stopped !== undefined && name !== "GetStatus") throw this.#stopped;
-      const request = method.decodeRequest(bytes);
       const access = openCallOf(call)?.access;
-      if (method.scope === "records") {
-        access?.check(request.log);
-        checkNotInternal(request.log, this.#topics);
-      } else if (method.scope === "topic") {
-        const topic = method.topicOf(request);
-        access?.check(topic);
-        checkLogName(request.log);
-        if (!method.allowsInternal) checkNotInternal(topic, this.#topics);
-      } else {
-        checkLogName(request.log);
-      }
-      return method.encodeResponse(await this.#control.ask(name, request, access));
+      const request = decodeRequest(bytes);
+      return encodeResponse(await callMethod(this.#host, name, request, access, signalOf(call)));
     });
   }
 }

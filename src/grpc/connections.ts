@@ -10,7 +10,7 @@ import type {
 import type { Duplex } from "node:stream";
 import { ServerCredentials } from "@grpc/grpc-js";
 import type { ConnectionInjector, Server } from "@grpc/grpc-js";
-import { assert, silentObserver, systemClock, withFields } from "../base/index.ts";
+import { assert, reportLimit, silentObserver, systemClock, withFields } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import { isGrpc } from "../http/index.ts";
 import type { StreamEvent, StreamReceiver } from "../http/index.ts";
@@ -93,8 +93,12 @@ export class GrpcConnections {
   /** Passes a socket, plain or decrypted, to grpc-js. Call `serve` first. */
   accept(socket: Duplex): void {
     assert(this.#injector !== undefined, "serve() must be called before accept()");
-    const account = this.#meter.open((reason) => this.#refuse(connection, reason));
-    const connection = new GrpcConnection(socket, this.#gate?.callerOf(socket), account);
+    const caller = this.#gate?.callerOf(socket);
+    const account = this.#meter.open((reason) => {
+      reportLimit(this.#observer, "call_memory", caller?.subject);
+      this.#refuse(connection, reason);
+    }, caller?.subject);
+    const connection = new GrpcConnection(socket, caller, account);
     this.#connections.add(connection);
     socket.once("close", () => {
       this.#connections.delete(connection);
@@ -224,6 +228,7 @@ export class GrpcConnections {
 
   /** Refused calls never reach an interceptor, so metrics and access log do not contain them. */
   #logRefused({ account, caller }: GrpcConnection): void {
+    if (!account.isClosed) reportLimit(this.#observer, "calls", caller?.subject);
     const nowMs = this.#clock.monotonic();
     if (account.isClosed || nowMs - this.#refusedAtMs < limits.callsRefusedLogIntervalMs) return;
     this.#refusedAtMs = nowMs;

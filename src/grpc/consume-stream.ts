@@ -20,7 +20,7 @@ import type {
 import { lazySignalOf, signalOf } from "./calls.ts";
 import type { StatusOf } from "./calls.ts";
 import * as limits from "./limits.ts";
-import { openCallOf } from "./open-call.ts";
+import { openCallOf, subjectOf } from "./open-call.ts";
 
 type Call = ServerWritableStream<Buffer, Buffer>;
 
@@ -63,7 +63,9 @@ async function followLater(
   try {
     const tails = await found;
     const request = checkOffsets(tails.log, decoded);
-    if (needsFreshness(tails, request)) await awaitFreshness(tails, request, signalOf(call));
+    if (needsFreshness(tails, request)) {
+      await awaitFreshness(tails, request, signalOf(call), subjectOf(call));
+    }
     if (!call.cancelled) sink.follow(tails, format, request);
   } catch (caught) {
     if (!call.cancelled) sink.fail(caught);
@@ -90,7 +92,8 @@ class CallSink implements TailSink {
 
   follow(tails: PartitionTails, format: TailFormat, request: ReadRequest): void {
     const { offset, maxRecords, maxBytes } = request;
-    const stream = tails.follow(this, { format, offset, maxRecords, maxBytes });
+    const subject = subjectOf(this.#call);
+    const stream = tails.follow(this, { subject, format, offset, maxRecords, maxBytes });
     this.#stream = stream;
     this.#call.on("cancelled", () => {
       stream.close();

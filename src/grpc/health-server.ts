@@ -1,11 +1,11 @@
 import { createServer } from "node:http";
-import type { Server as HttpServer, ServerResponse } from "node:http";
+import type { Server as HttpServer, IncomingMessage, ServerResponse } from "node:http";
 import type { Duplex } from "node:stream";
 import { Server } from "@grpc/grpc-js";
 import { ProglogError } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
-import { HttpConnections } from "../http/index.ts";
-import type { OpenRequest, Readiness } from "../http/index.ts";
+import { HttpConnections, OriginCheck } from "../http/index.ts";
+import type { OpenRequest, OriginOptions, Readiness } from "../http/index.ts";
 import { Meter } from "../service/index.ts";
 import { GrpcConnections } from "./connections.ts";
 import { Health } from "./health.ts";
@@ -26,6 +26,8 @@ export interface HealthServerOptions {
   readonly readiness: () => Readiness;
   /** For `/metrics`, which is 404 without it. */
   readonly metrics?: (() => string | Promise<string>) | undefined;
+  /** Metrics name topics and groups, so web pages are kept out. Default: only loopback and the own address. */
+  readonly origins?: OriginOptions | undefined;
   /** Idle connections are closed after this time. Default: `limits.handshakeTimeoutMs`. */
   readonly silenceMsMax?: number | undefined;
   /** Receives an event for each connection that is closed because it exceeds a limit. */
@@ -41,12 +43,16 @@ export class HealthServer {
   readonly http: HttpServer;
   readonly #options: HealthServerOptions;
   readonly #grpc: Server;
+  readonly #originCheck: OriginCheck;
   readonly #connections: GrpcConnections;
   readonly #health = new Health(false, [STARTUP, ...READINESS, LIVENESS]);
 
   constructor(options: HealthServerOptions) {
     const { silenceMsMax = limits.handshakeTimeoutMs, observer } = options;
     this.#options = options;
+    this.#originCheck = new OriginCheck(
+      options.origins ?? { allowedOrigins: [], allowedHosts: [] },
+    );
     this.#health.setServing(true, [LIVENESS]);
     this.#grpc = new Server({
       "grpc.max_receive_message_length": limits.healthMessageBytesMax,
@@ -80,7 +86,7 @@ export class HealthServer {
         const isRead = request.method === "GET" || request.method === "HEAD";
         const path = request.url?.split("?")[0] ?? "";
         connections.take(request, response, (open) => {
-          void this.#answer(isRead ? path : "", response, open);
+          void this.#answer(isRead ? path : "", request, response, open);
         });
       },
     );
@@ -108,7 +114,12 @@ export class HealthServer {
     this.http.closeAllConnections();
   }
 
-  async #answer(path: string, response: ServerResponse, open: OpenRequest): Promise<void> {
+  async #answer(
+    path: string,
+    request: IncomingMessage,
+    response: ServerResponse,
+    open: OpenRequest,
+  ): Promise<void> {
     response.setHeader("cache-control", "no-store");
     response.setHeader("content-type", "application/json");
     const { readiness, metrics } = this.#options;
@@ -117,6 +128,13 @@ export class HealthServer {
       open.holdAnswer(body.length);
       response.end(body);
     };
+    try {
+      const purpose = path === "/metrics" ? "other" : "health-check";
+      this.#originCheck.admit(request, purpose, open.socket);
+    } catch (error) {
+      end(403, JSON.stringify({ status: ProglogError.from(error).message }));
+      return;
+    }
     try {
       if (path === "/healthz") end(200, '{"status":"ok"}');
       else if (path === "/readyz") {

@@ -25,7 +25,10 @@ export const connectionStreamsMax = 10_000;
 export const connectionCallsPerTurn = 100;
 /** The minimum interval between logs of refused calls. */
 export const callsRefusedLogIntervalMs = 60_000;
-/** The checks without a sent byte after which a connection gets answers above the limit. */
+/**
+ * If a gRPC connection has sent no byte for this many checks (2 s), it gets a few answers beyond its
+ * memory limit. For example, its client may read stream A only after it has received data of stream B.
+ */
 export const stillChecksMin = 4;
 /** The checks without a call (10 s) after which a gRPC connection may be closed for a new one. */
 export const unusedChecksMin = 20;

@@ -22,8 +22,9 @@ import {
 } from "../api/index.ts";
 import type { LogMethodName } from "../api/index.ts";
 import {
+  invalid,
   partitionEnds,
-  ProglogError,
+  type ProglogError,
   readBatchHeader,
   topicEpochOf,
   withFields,
@@ -146,7 +147,8 @@ export class LogService {
             return answer && counted(call, answer);
           });
         const access = openCallOf(call)?.access;
-        return consume(this.#tails, request, signal, spanOf(call), turn, access);
+        const reader = { subject: this.#subjectAt(call), span: spanOf(call), turn };
+        return consume(this.#tails, request, signal, reader, access);
       }),
       ConsumeStream: (call) => this.#consumeStream(call, CONSUME_RESPONSES),
       ConsumeBatches: (call) => this.#consumeStream(call, BATCHES),
@@ -246,8 +248,7 @@ export class LogService {
     const request = decodeCreateProducerRequest(bytes);
     targetOf(request, openCallOf(call)?.access, topics);
     if (Buffer.byteLength(request.name) > limits.producerNameBytesMax) {
-      throw new ProglogError(
-        "INVALID_ARGUMENT",
+      throw invalid(
         `the producer's name is too long: at most ${limits.producerNameBytesMax} bytes are allowed`,
       );
     }
@@ -277,7 +278,8 @@ export class LogService {
     const offsets =
       timestampMs === undefined ? offsetsOf(log) : await offsetsSince(log, timestampMs, signal());
     const { visibleEnd } = partitionEnds(log);
-    return encodeGetOffsetsResponse(withFields(offsets, { topicEpoch, visibleEnd }), linearizable);
+    const more = { topicEpoch, visibleEnd, lastErasure: log.lastErasure };
+    return encodeGetOffsetsResponse(withFields(offsets, more), linearizable);
   }
 
   /**

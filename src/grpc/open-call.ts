@@ -65,6 +65,11 @@ export function openCallOf(call: Call): OpenCall | undefined {
   return attached instanceof OpenCall ? attached : undefined;
 }
 
+/** The name of the call's client; empty without a gate. */
+export function subjectOf(call: Call): string {
+  return openCallOf(call)?.connection.caller?.subject ?? "";
+}
+
 /** Runs `make` when the call's connection has room for the answer. */
 export async function inRoomOf<T>(
   call: Call,

@@ -1,5 +1,5 @@
 import type { ServerDuplexStream } from "@grpc/grpc-js";
-import { ProglogError } from "../base/index.ts";
+import { ProglogError, Quota } from "../base/index.ts";
 import { CallOrigin } from "./calls.ts";
 import type { StatusOf, SubjectAt } from "./calls.ts";
 import * as limits from "./limits.ts";
@@ -8,33 +8,36 @@ import type { AppendCaller, ReadStream } from "./produce.ts";
 
 export type DuplexCall = ServerDuplexStream<Buffer, Buffer>;
 
-/** The bytes of unanswered requests in all streams of a server, which limits them together. */
+/** The bytes of unanswered requests in all streams of a server. Each subject has a share of them. */
 export class InFlightBytes {
-  #bytes = 0;
-  readonly #held = new Set<ProduceCall>();
+  readonly #bytes = new Quota(limits.serverInFlightBytesMax);
+  /** The streams that are not read, by subject. */
+  readonly #held = new Map<string, Set<ProduceCall>>();
 
-  get full(): boolean {
-    return this.#bytes >= limits.serverInFlightBytesMax;
+  isFullFor(subject: string): boolean {
+    return !this.#bytes.admits(subject, 1);
   }
 
-  add(bytes: number): void {
-    this.#bytes += bytes;
+  add(subject: string, bytes: number): void {
+    this.#bytes.add(subject, bytes);
   }
 
-  release(bytes: number): void {
-    this.#bytes -= bytes;
-    if (this.#held.size === 0 || this.full) return;
-    const held = [...this.#held];
-    this.#held.clear();
-    for (const call of held) call.readOrHold();
+  release(subject: string, bytes: number): void {
+    this.#bytes.add(subject, -bytes);
+    if (this.#held.size === 0) return;
+    for (const [waiting, calls] of [...this.#held]) {
+      if (this.isFullFor(waiting)) continue;
+      this.#held.delete(waiting);
+      for (const call of calls) call.readOrHold();
+    }
   }
 
-  hold(call: ProduceCall): void {
-    this.#held.add(call);
+  hold(subject: string, call: ProduceCall): void {
+    this.#held.set(subject, (this.#held.get(subject) ?? new Set<ProduceCall>()).add(call));
   }
 
-  forget(call: ProduceCall): void {
-    this.#held.delete(call);
+  forget(subject: string, call: ProduceCall): void {
+    this.#held.get(subject)?.delete(call);
   }
 }
 
@@ -60,6 +63,7 @@ interface Receiver {
  */
 export class ProduceCall {
   readonly caller: AppendCaller;
+  readonly #subject: string;
   readonly #call: DuplexCall;
   readonly #options: ProduceCallOptions;
   readonly #receiver: Receiver;
@@ -75,6 +79,7 @@ export class ProduceCall {
     this.#options = options;
     this.#receiver = receiver;
     const origin = new CallOrigin(call, options.subjectAt);
+    this.#subject = origin.subject;
     this.caller = { stream: receiver.stream, origin, access: openCallOf(call)?.access };
     call.on("data", (message: Buffer) => {
       if (this.isOpen) receiver.onMessage(message);
@@ -111,12 +116,12 @@ export class ProduceCall {
   count(bytes: number): void {
     this.#unanswered += 1;
     this.#unansweredBytes += bytes;
-    this.#options.inFlight.add(bytes);
+    this.#options.inFlight.add(this.#subject, bytes);
   }
 
   /** The appends of a message have an outcome. Its answer may have to wait for earlier ones. */
   release(bytes: number): void {
-    this.#options.inFlight.release(bytes);
+    this.#options.inFlight.release(this.#subject, bytes);
   }
 
   /** Makes a message the next one to be read. Reading must have paused. */
@@ -135,8 +140,8 @@ export class ProduceCall {
   readOrHold(): void {
     if (!this.isOpen) return;
     const { inFlight } = this.#options;
-    const isHeld = inFlight.full;
-    if (isHeld) inFlight.hold(this);
+    const isHeld = inFlight.isFullFor(this.#subject);
+    if (isHeld) inFlight.hold(this.#subject, this);
     // Reading resumes only after half of the limit is answered, so that it does not stop and start
     // for each message.
     const share = this.#isReading ? 1 : 0.5;
@@ -173,7 +178,7 @@ export class ProduceCall {
   #close(): void {
     if (this.isClosed) return;
     this.#state = "closed";
-    this.#options.inFlight.forget(this);
+    this.#options.inFlight.forget(this.#subject, this);
     this.#receiver.onClose();
   }
 }

@@ -15,7 +15,8 @@ import type { LogClient } from "../../test/support/log-server.ts";
 import { MemoryCommitLog } from "../../test/support/memory-commit-log.ts";
 import * as api from "../api/index.ts";
 import { encodeBatch, silentCallObserver, silentObserver } from "../base/index.ts";
-import type { CallObserver, Observer } from "../base/index.ts";
+import type { CallObserver, ClusterStatus, Observer } from "../base/index.ts";
+import type { ControlRequest, LeaderMethodName } from "../methods/index.ts";
 import type { ClusterControl } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
@@ -270,7 +271,7 @@ test("draining answers running calls, ends streams that follow the log, and reje
   await drained;
 });
 
-const STATUS: api.ClusterStatus = {
+const STATUS: ClusterStatus = {
   clusterName: "proglog",
   clusterId: "c",
   answeredBy: "a",
@@ -284,28 +285,29 @@ const STATUS: api.ClusterStatus = {
   damaged: false,
   retention: { retentionBytes: 0, retentionMs: 0 },
 };
-const REQUESTS: { readonly [Name in api.ControlMethodName]: api.ControlMethods[Name]["request"] } =
-  {
-    GetStatus: {},
-    TransferLeadership: { to: "b" },
-    AddMember: { name: "b" },
-    RemoveMember: { name: "b", force: false },
-    CreateTopic: { name: "orders", partitions: 1, settings: {} },
-    SetTopic: { name: "orders", partitions: 0, settings: {} },
-    DeleteTopic: { name: "orders" },
-    SetRetention: { retentionBytes: 1, retentionMs: 1 },
-    DeleteBefore: { offset: 0 },
-    EraseRecords: { from: 0, to: 1 },
-    ListGroups: { prefix: "", limit: 0 },
-    ListReaders: { topics: ["orders"] },
-    DescribeGroup: { group: "readers" },
-    ResetGroup: { group: "readers", topic: "orders", to: "end" },
-    DeleteGroup: { group: "readers" },
-    RedriveGroup: { group: "readers" },
-    SkipRecord: { group: "readers", offset: 0 },
-    ListTransactions: { inTopic: "", limit: 0 },
-    AbortTransaction: { transactionalId: "transfer" },
-  };
+const REQUESTS: { readonly [Name in LeaderMethodName]: ControlRequest<Name> } = {
+  GetStatus: {},
+  TransferLeadership: { to: "b" },
+  AddMember: { name: "b" },
+  RemoveMember: { name: "b", force: false },
+  CreateTopic: { name: "orders", partitions: 1, settings: {} },
+  SetTopic: { name: "orders", partitions: 0, settings: {} },
+  DeleteTopic: { name: "orders" },
+  TruncateTopic: { name: "orders" },
+  SetRetention: { retentionBytes: 1, retentionMs: 1 },
+  DeleteBefore: { offset: 0 },
+  EraseRecords: { from: 0, to: 1 },
+  EraseKey: { key: "k" },
+  ListGroups: { prefix: "", limit: 0 },
+  ListReaders: { topics: ["orders"] },
+  DescribeGroup: { group: "readers" },
+  ResetGroup: { group: "readers", topic: "orders", to: "end" },
+  DeleteGroup: { group: "readers" },
+  RedriveGroup: { group: "readers" },
+  SkipRecord: { group: "readers", offset: 0 },
+  ListTransactions: { inTopic: "", limit: 0 },
+  AbortTransaction: { transactionalId: "transfer" },
+};
 
 /** The size of a PING frame (RFC 9113, section 6.7). */
 const PING_FRAME_BYTES = 17;
@@ -352,12 +354,12 @@ test("a draining server rejects changes of its cluster, and still returns its st
   } as unknown as ClusterControl;
   await using server = await LogServer.start(new MemoryCommitLog(), { control });
   const client = server.client();
-  const ask = (name: api.ControlMethodName): Promise<Buffer> =>
+  const ask = (name: LeaderMethodName): Promise<Buffer> =>
     client.unary(name, api.CONTROL_METHODS[name].encodeRequest(REQUESTS[name] as never));
   const before = ask("TransferLeadership");
   while (moved === undefined) await new Promise(setImmediate);
   const drained = server.grpc.drain(60_000);
-  for (const name of Object.keys(REQUESTS) as api.ControlMethodName[]) {
+  for (const name of Object.keys(REQUESTS) as LeaderMethodName[]) {
     if (name === "GetStatus") continue;
     await assert.rejects(ask(name), { code: "UNAVAILABLE", notAppended: true }, name);
   }

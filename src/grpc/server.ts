@@ -3,7 +3,7 @@ import type { Duplex } from "node:stream";
 import { Server } from "@grpc/grpc-js";
 import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "../api/index.ts";
 import { ProglogError, silentObserver } from "../base/index.ts";
-import type { CallObserver, Observer } from "../base/index.ts";
+import type { CallObserver, Observer, ServerStatus } from "../base/index.ts";
 import type { StreamReceiver } from "../http/index.ts";
 import { serversFrom, WorkCalls } from "../service/index.ts";
 import type {
@@ -38,6 +38,8 @@ export interface GrpcServerOptions {
   readonly name?: string | undefined;
   /** The operator's operations. Default: the service `cluster.v1.Cluster` is not offered. */
   readonly control?: ClusterControl | undefined;
+  /** The answer to `GetServerStatus`. Default: it fails with `UNKNOWN_METHOD`. */
+  readonly status?: (() => Promise<ServerStatus>) | undefined;
   /** The entries for backups. Default: the service `cluster.v1.Backups` is not offered. */
   readonly backups?: BackupControl | undefined;
   /** Answers the calls of workers. Default: they get `UNKNOWN_METHOD`. */
@@ -97,7 +99,8 @@ export class GrpcServer implements AsyncDisposable {
     services.addService(LOG_METHODS, { ...this.#service.handlers() });
     if (options.control !== undefined) {
       const events = observer ?? silentObserver;
-      this.#cluster = new ClusterService(options.control, options.tails.topics, events);
+      const { control, status, tails } = options;
+      this.#cluster = new ClusterService({ topics: tails.topics, control, status }, events);
       services.addService(CLUSTER_METHODS, { ...this.#cluster.handlers() });
     }
     if (options.backups !== undefined) {

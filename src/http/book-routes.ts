@@ -10,13 +10,12 @@ import {
   describe,
   encodeBase64,
   fieldOf,
-  invalid,
   parseJson,
   readHeaderKey,
   reportUnknownFields,
 } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
-import type { RecordCursor, RecordHeader, RecordInput } from "../base/index.ts";
+import { invalid, type RecordCursor, type RecordHeader, type RecordInput } from "../base/index.ts";
 import { readRecord, tailsOf } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { JSON_TYPE, readQuery } from "./exchange.ts";
@@ -73,7 +72,7 @@ export async function consumeOne(context: GatewayContext, exchange: Exchange): P
     offset,
     () => exchange.signal,
     encodeBookRecord,
-    span,
+    { subject: exchange.subject, span },
   );
   exchange.throwIfRevoked();
   exchange.answer(200, JSON_TYPE, json);

@@ -1,10 +1,10 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
-import { silentObserver } from "../base/index.ts";
+import { reportLimit, silentObserver } from "../base/index.ts";
 import type { Observer } from "../base/index.ts";
 import { AnswerRoom, headersCost, Holding, processMeter } from "../service/index.ts";
-import type { Account, Meter } from "../service/index.ts";
+import type { Account, Gate, Meter } from "../service/index.ts";
 import * as limits from "./limits.ts";
 
 /** The objects of Node and of this server for one request and its response. */
@@ -17,6 +17,8 @@ export interface HttpConnectionsOptions {
    */
   readonly requestsAheadMax?: number | undefined;
   readonly observer?: Observer | undefined;
+  /** Knows the subject for which a connection counts. */
+  readonly gate?: Gate | undefined;
   /** Counts the memory held for callers. Default: the meter of the process. */
   readonly meter?: Meter | undefined;
 }
@@ -57,11 +59,13 @@ export class HttpConnections {
   readonly #requestsAheadMax: number;
   readonly #observer: Observer;
   readonly #meter: Meter;
+  readonly #gate: Gate | undefined;
   readonly #bySocket = new WeakMap<Socket, Connection>();
 
   constructor(options: HttpConnectionsOptions) {
     this.#requestsAheadMax = options.requestsAheadMax ?? limits.httpRequestsAheadMax;
     this.#observer = options.observer ?? silentObserver;
+    this.#gate = options.gate;
     this.#meter = options.meter ?? processMeter();
   }
 
@@ -102,7 +106,11 @@ export class HttpConnections {
   }
 
   #open(socket: Socket): Connection {
-    const account = this.#meter.open((reason) => this.#cut(socket, reason));
+    const subject = this.#gate?.callerOf(socket).subject;
+    const account = this.#meter.open((reason) => {
+      reportLimit(this.#observer, "call_memory", subject);
+      this.#cut(socket, reason);
+    }, subject);
     socket.once("close", () => account.close());
     const connection = { account, answers: new AnswerRoom(account), last: undefined, waiting: 0 };
     this.#bySocket.set(socket, connection);

@@ -1,6 +1,6 @@
 /** `GET /v1/records?partition=all`: all partitions of a topic in one answer. */
-import { asWholeNumber, invalid, quote } from "../api/index.ts";
-import { offsetOutOfRange, withFields } from "../base/index.ts";
+import { asWholeNumber, quote } from "../api/index.ts";
+import { invalid, offsetOutOfRange, withFields } from "../base/index.ts";
 import { endOfRead, inPartition, isBehind } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
@@ -48,7 +48,7 @@ export async function consumeTopic(
   for (const log of partitions) {
     const minOffset = minOffsets[log.partition];
     if (minOffset === undefined || !isBehind(log, withFields(topic, { minOffset }))) continue;
-    await context.tails.of(log).waitFor(minOffset, exchange.signal);
+    await context.tails.of(log).waitFor(minOffset, exchange.signal, exchange.subject);
   }
   const endOf = (log: PartitionReader): number =>
     endOfRead(log, withFields(topic, { minOffset: minOffsets[log.partition] }));
@@ -93,13 +93,27 @@ export async function consumeTopic(
     else exchange.response.end();
     return;
   }
+  const endOffsets = follow ? undefined : partitions.map(endOf);
+  const { subject } = exchange;
+  const read = { subject, partitions, offsets, endOffsets, maxRecords };
+  sendStream(context, exchange, kind, (stream) => {
+    stream.followTopic(context.tails, read, hasIds);
+    if (hasIds && resumeAt === undefined && start === "end") stream.tellPlace(offsets.join("."));
+    stream.endsWith(LAST_OF_ALL);
+  });
+}
+
+/** `begin` can refuse the read, so the headers follow it. The gateway ends the listed streams when it closes. */
+export function sendStream(
+  context: GatewayContext,
+  exchange: Exchange,
+  kind: StreamKind,
+  begin: (stream: RecordStream) => void,
+): void {
   const stream = new RecordStream(exchange, kind, context.limits, (closed) => {
     context.streams.delete(closed);
   });
-  const endOffsets = follow ? undefined : partitions.map(endOf);
-  stream.followTopic(context.tails, { partitions, offsets, endOffsets, maxRecords }, hasIds);
-  if (hasIds && resumeAt === undefined && start === "end") stream.tellPlace(offsets.join("."));
-  stream.endsWith(LAST_OF_ALL);
+  begin(stream);
   context.streams.add(stream);
   exchange.follows(stream);
   exchange.startStream(STREAM_TYPES[kind]);

@@ -1,14 +1,14 @@
-import { asWholeNumber, invalid } from "../api/index.ts";
-import { offsetOutOfRange, withFields } from "../base/index.ts";
+import { asWholeNumber } from "../api/index.ts";
+import { invalid, offsetOutOfRange, withFields } from "../base/index.ts";
 import { endOfRead, isBehind } from "../service/index.ts";
 import type { PartitionReader, PartitionTails } from "../service/index.ts";
-import { consumeTopic } from "./consume-topic.ts";
+import { consumeTopic, sendStream } from "./consume-topic.ts";
 import type { GatewayContext } from "./context.ts";
 import { readFlag, readQuery } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
 import { tellOfHeldBack } from "./held-back.ts";
 import { offsetAt, readPosition, startIn } from "./position.ts";
-import { LAST_OF_ALL, RecordStream, STREAM_TYPES } from "./stream.ts";
+import { LAST_OF_ALL, STREAM_TYPES } from "./stream.ts";
 import type { StreamKind } from "./record-formats.ts";
 import { namesAllPartitions, readTopic, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
 
@@ -50,7 +50,7 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
   const minOffset = readMinOffset(query);
   const freshness = withFields(readTopic(query), { minOffset });
   if (minOffset !== undefined && isBehind(log, freshness)) {
-    await tails.waitFor(minOffset, exchange.signal);
+    await tails.waitFor(minOffset, exchange.signal, exchange.subject);
   }
   // For a client that resumes, the end of the log at its first request is unknown.
   const isFromEnd = query.get("from") === "end";
@@ -77,16 +77,12 @@ export async function consumeRecords(context: GatewayContext, exchange: Exchange
     exchange.response.end();
     return;
   }
-  const stream = new RecordStream(exchange, kind, context.limits, (closed) => {
-    context.streams.delete(closed);
+  sendStream(context, exchange, kind, (stream) => {
+    stream.follow(tails, { subject: exchange.subject, offset, maxRecords: left, endOffset });
+    if (resumeAt === undefined && isFromEnd) stream.tellPlace(String(offset - 1));
+    if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset)))
+      stream.endsWith(LAST_OF_ALL);
   });
-  stream.follow(tails, { offset, maxRecords: left, endOffset });
-  if (resumeAt === undefined && isFromEnd) stream.tellPlace(String(offset - 1));
-  if (isFromEnd && (follow || (left > 0 && left <= endOffset - offset)))
-    stream.endsWith(LAST_OF_ALL);
-  context.streams.add(stream);
-  exchange.follows(stream);
-  exchange.startStream(STREAM_TYPES[kind]);
 }
 
 function readMinOffset(query: Query): number | undefined {

@@ -1,8 +1,8 @@
 import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from "node:http";
 import type { Http2ServerRequest } from "node:http2";
 import type { Socket } from "node:net";
-import { invalid, messageOf, NOT_APPENDED_HEADER, quote, WIRE_STATUS } from "../api/index.ts";
-import { formatAddress, ProglogError } from "../base/index.ts";
+import { messageOf, NOT_APPENDED_HEADER, quote, WIRE_STATUS } from "../api/index.ts";
+import { formatAddress, invalid, ProglogError } from "../base/index.ts";
 import type {
   AppendOrigin,
   CallFacts,
@@ -90,6 +90,11 @@ export class Exchange {
     const facts = new RequestFacts(request);
     this.call = host.calls.begin(host.kindOf(request.method ?? "", this.path), facts);
     response.once("close", () => this.#ended());
+  }
+
+  /** The name of the caller; empty without a gate. */
+  get subject(): string {
+    return this.origin?.subject ?? "";
   }
 
   /** Aborted when the client disconnects. */

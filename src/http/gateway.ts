@@ -3,6 +3,7 @@ import type { IncomingMessage, Server, ServerResponse } from "node:http";
 import { quote } from "../api/index.ts";
 import {
   ProglogError,
+  reportLimit,
   silentCallObserver,
   silentObserver,
   systemClock,
@@ -31,7 +32,7 @@ import type { StreamReceiver } from "./http2-requests.ts";
 import * as limits from "./limits.ts";
 import { OriginCheck, isPreflight, PREFLIGHT_HEADERS } from "./origin.ts";
 import type { OriginOptions } from "./origin.ts";
-import { handlerOf, kindOf, methodsOf, purposeOf, ROUTES, TOPIC_CHANGES } from "./routes.ts";
+import { handlerOf, kindOf, methodsOf, NEED_NAMED_ORIGIN, purposeOf, ROUTES } from "./routes.ts";
 import { topicIn } from "./topics.ts";
 
 export interface HttpGatewayOptions extends Partial<OriginOptions> {
@@ -106,6 +107,7 @@ class Gateway implements HttpGateway, ExchangeHost {
     this.#connections = new HttpConnections({
       requestsAheadMax: this.limits.requestsAheadMax,
       observer: this.observer,
+      gate: options.gate,
       meter: options.meter,
     });
     this.calls = options.calls ?? silentCallObserver;
@@ -195,6 +197,7 @@ class Gateway implements HttpGateway, ExchangeHost {
         exchange.headers = this.#originCheck.admit(request, purposeOf(method, path), open.socket);
       if (this.closing) throw shutdownError();
       if (open.isRefused) {
+        reportLimit(this.observer, "calls", this.#gate?.callerOf(open.socket).subject);
         exchange.headers = withFields(exchange.headers, { "retry-after": "1" });
         throw new ProglogError(
           "UNAVAILABLE",
@@ -212,7 +215,7 @@ class Gateway implements HttpGateway, ExchangeHost {
       const handler = handlerOf(route, method);
       if (handler !== undefined) {
         // After the preflight and with the CORS headers, so that the page can read the reason.
-        if (TOPIC_CHANGES.has(handler)) this.#originCheck.requireNamed(request);
+        if (NEED_NAMED_ORIGIN.has(`${method} ${path}`)) this.#originCheck.requireNamed(request);
         if (this.#gate !== undefined) this.#enter(this.#gate, exchange, method);
         await handler(this.#context, exchange);
       } else if (method === "OPTIONS") {

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ODD_NAME } from "../../test/support/consumer-groups.ts";
 import { HttpServer } from "../../test/support/http-call.ts";
-import type { ControlMethods } from "../api/index.ts";
 import { ProglogError } from "../base/index.ts";
+import type { ControlMethods } from "../base/index.ts";
 import type { ClusterControl } from "../service/index.ts";
 
 const DETAILS: ControlMethods["DescribeGroup"]["response"] = {

@@ -12,4 +12,5 @@ export { HttpConnections, type OpenRequest } from "./connections.ts";
 export { CONSOLE_PATH } from "./console.ts";
 export type { Readiness } from "./context.ts";
 export { createHttpGateway, type HttpGateway, type HttpGatewayOptions } from "./gateway.ts";
+export { OriginCheck, type OriginOptions } from "./origin.ts";
 export { isGrpc, type StreamEvent, type StreamReceiver } from "./http2-requests.ts";

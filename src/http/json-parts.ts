@@ -1,15 +1,8 @@
 import { isUtf8 } from "node:buffer";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import {
-  asObject,
-  invalid,
-  isJsonSpace,
-  JsonList,
-  JsonScanner,
-  parseChecked,
-} from "../api/index.ts";
+import { asObject, isJsonSpace, JsonList, JsonScanner, parseChecked } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { invalid, ProglogError } from "../base/index.ts";
 import type { Clock } from "../base/index.ts";
 import * as limits from "./limits.ts";
 

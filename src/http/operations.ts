@@ -1,20 +1,13 @@
-/** Routes for operators and clients: the servers, status, permissions, offsets, health and metrics. */
+/** Routes for operators and clients: the servers, offsets, health and metrics. */
 import { asWholeNumber } from "../api/index.ts";
 import { partitionEnds, ProglogError, topicEpochOf, withFields } from "../base/index.ts";
-import { offsetsOf, offsetsSince, permissionsOf, serversFrom } from "../service/index.ts";
+import { offsetsOf, offsetsSince, serversFrom } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
 import { readQuery } from "./exchange.ts";
 import type { Exchange } from "./exchange.ts";
-import { snakeCased } from "./groups.ts";
 import { OPENAPI } from "./openapi/document.ts";
-import {
-  namesAllPartitions,
-  partitionsIn,
-  tailsIn,
-  TOPIC_PARAMETERS,
-  topicListIn,
-} from "./topics.ts";
+import { namesAllPartitions, partitionsIn, tailsIn, TOPIC_PARAMETERS } from "./topics.ts";
 
 const PROMETHEUS_TYPE = "text/plain; version=0.0.4; charset=utf-8";
 const NOT_CACHED = { "cache-control": "no-store" };
@@ -38,26 +31,16 @@ export function getServers({ topics, external }: GatewayContext, exchange: Excha
   });
 }
 
-export async function getStatus({ status }: GatewayContext, exchange: Exchange): Promise<void> {
-  readQuery(exchange.search, []);
-  if (status === undefined) {
-    throw new ProglogError("UNKNOWN_METHOD", "this server belongs to no cluster");
-  }
-  exchange.json(200, snakeCased(await status()), NOT_CACHED);
-}
-
-/** `GET /v1/permissions?topics=a,b`: what the caller may do. It needs no permission. */
-export function getPermissions({ topics }: GatewayContext, exchange: Exchange): void {
-  const answer = permissionsOf(exchange.access, topicListIn(exchange), topics);
-  exchange.json(200, snakeCased(answer), NOT_CACHED);
-}
-
 export async function getOffsets(context: GatewayContext, exchange: Exchange): Promise<void> {
   const query = readQuery(exchange.search, ["timestamp_ms", ...TOPIC_PARAMETERS]);
   const timestamp = query.get("timestamp_ms");
   const jsonOf = async (log: PartitionReader): Promise<object> => {
     const visibleEnd = (): number | undefined => partitionEnds(log).visibleEnd;
-    if (timestamp === undefined) return withFields(offsetsOf(log), { visible_end: visibleEnd() });
+    if (timestamp === undefined)
+      return withFields(offsetsOf(log), {
+        visible_end: visibleEnd(),
+        last_erasure: log.lastErasure,
+      });
     const timestampMs = asWholeNumber(timestamp, "timestamp_ms");
     const { lowest, next, stable, atTimestamp } = await offsetsSince(
       log,

@@ -1,8 +1,8 @@
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import type { TLSSocket } from "node:tls";
-import { invalid, NOT_APPENDED_HEADER, quote } from "../api/index.ts";
-import { ProglogError } from "../base/index.ts";
+import { NOT_APPENDED_HEADER, quote } from "../api/index.ts";
+import { invalid, ProglogError } from "../base/index.ts";
 
 export interface OriginOptions {
   /** Web origins that may call the API: exact ones such as `https://console.example`, or `*`. */

@@ -1,5 +1,5 @@
-import { asWholeNumber, describe, invalid } from "../api/index.ts";
-import { parseMoment } from "../base/index.ts";
+import { asWholeNumber, describe } from "../api/index.ts";
+import { invalid, parseMoment } from "../base/index.ts";
 import { offsetsSince } from "../service/index.ts";
 import type { PartitionReader } from "../service/index.ts";
 import type { Query } from "./exchange.ts";

@@ -1,40 +1,23 @@
 import type { CallKind } from "../base/index.ts";
+import { METHOD_NAMES, METHODS, routeOf } from "../methods/index.ts";
 import { consumeOne, produceOne } from "./book-routes.ts";
 import { CONSOLE_PATH, isConsolePath } from "./console.ts";
 import { consumeRecords } from "./consume.ts";
 import type { GatewayContext } from "./context.ts";
 import type { Exchange } from "./exchange.ts";
-import {
-  deleteGroup,
-  describeGroup,
-  listGroups,
-  listReaders,
-  redriveGroup,
-  resetGroup,
-  skipRecord,
-} from "./groups.ts";
+import { answerMethod } from "./methods.ts";
 import {
   getHealth,
   getMetrics,
   getOffsets,
   getOpenApi,
-  getPermissions,
   getReadiness,
   getServers,
-  getStatus,
 } from "./operations.ts";
 import type { RequestPurpose } from "./origin.ts";
 import { produceRecords } from "./produce.ts";
 import { search } from "./search.ts";
-import {
-  changeTopic,
-  createTopic,
-  deleteTopic,
-  getTopic,
-  getTopics,
-  getTotals,
-} from "./topic-routes.ts";
-import { abortTransaction, listTransactions } from "./transactions.ts";
+import { changeTopic, createTopic, getTopic, getTopics } from "./topic-routes.ts";
 import { work } from "./work.ts";
 
 export type Handler = (context: GatewayContext, exchange: Exchange) => Promise<void> | void;
@@ -42,8 +25,8 @@ export type Handler = (context: GatewayContext, exchange: Exchange) => Promise<v
 /** The handlers of a path. `HEAD` is answered like `GET`, without the body. */
 type Route = Readonly<Partial<Record<"GET" | "POST", Handler>>>;
 
-/** Paths must match exactly; they are not decoded or normalized. */
-export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
+/** The routes with a handler of their own. */
+const OWN_ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/", { GET: consumeOne, POST: produceOne }],
   ["/v1/records", { GET: consumeRecords, POST: produceRecords }],
   ["/v1/search", { POST: search }],
@@ -52,19 +35,6 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/v1/topics", { GET: getTopics, POST: createTopic }],
   ["/v1/topics/describe", { GET: getTopic }],
   ["/v1/topics/change", { POST: changeTopic }],
-  ["/v1/topics/delete", { POST: deleteTopic }],
-  ["/v1/topics/totals", { GET: getTotals }],
-  ["/v1/topics/readers", { GET: listReaders }],
-  ["/v1/status", { GET: getStatus }],
-  ["/v1/permissions", { GET: getPermissions }],
-  ["/v1/groups", { GET: listGroups }],
-  ["/v1/groups/describe", { GET: describeGroup }],
-  ["/v1/groups/reset", { POST: resetGroup }],
-  ["/v1/groups/delete", { POST: deleteGroup }],
-  ["/v1/groups/redrive", { POST: redriveGroup }],
-  ["/v1/groups/skip", { POST: skipRecord }],
-  ["/v1/transactions", { GET: listTransactions }],
-  ["/v1/transactions/abort", { POST: abortTransaction }],
   ["/v1/work", { POST: work }],
   ["/healthz", { GET: getHealth }],
   ["/readyz", { GET: getReadiness }],
@@ -72,13 +42,26 @@ export const ROUTES: ReadonlyMap<string, Route> = new Map<string, Route>([
   ["/openapi.json", { GET: getOpenApi }],
 ]);
 
+/** Paths must match exactly; they are not decoded or normalized. */
+export const ROUTES: ReadonlyMap<string, Route> = withMethods(OWN_ROUTES);
+
+function withMethods(own: ReadonlyMap<string, Route>): Map<string, Route> {
+  const routes = new Map(own);
+  for (const name of METHOD_NAMES) {
+    const route = routeOf(name);
+    if (route === undefined) continue;
+    const handler: Handler = (context, exchange) => answerMethod(name, context, exchange);
+    routes.set(route.path, { [route.method]: handler, ...routes.get(route.path) });
+  }
+  return routes;
+}
+
 /** These can destroy records, so a web page needs the server's own origin, or one that is allowed by name. */
-export const TOPIC_CHANGES: ReadonlySet<Handler> = new Set<Handler>([
-  createTopic,
-  changeTopic,
-  deleteTopic,
-  abortTransaction,
-]);
+export const NEED_NAMED_ORIGIN: ReadonlySet<string> = new Set(
+  Object.values(METHODS).flatMap(({ http, changes, anyOrigin }) =>
+    changes && !anyOrigin ? (http ?? []) : [],
+  ),
+);
 
 export function handlerOf(route: Route, method: string): Handler | undefined {
   if (method === "GET" || method === "HEAD") return route.GET;
@@ -97,13 +80,13 @@ export function methodsOf(route: Route): string {
   return methods.filter((method) => method !== undefined).join(", ");
 }
 
-const METHODS: readonly string[] = ["GET", "HEAD", "POST", "OPTIONS"];
+const HTTP_METHODS: readonly string[] = ["GET", "HEAD", "POST", "OPTIONS"];
 /** Their duration depends on the client. */
 const STREAMS: readonly string[] = ["GET /v1/records", "POST /v1/work"];
 
 const KINDS: ReadonlyMap<string, CallKind> = new Map(
   [...ROUTES.keys()]
-    .flatMap((path) => METHODS.map((method) => `${method} ${path}`))
+    .flatMap((path) => HTTP_METHODS.map((method) => `${method} ${path}`))
     .map((name) => [name, kind(name)]),
 );
 const OF_CONSOLE = kind(`GET ${CONSOLE_PATH}`);

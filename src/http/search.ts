@@ -1,14 +1,13 @@
 import {
   asObject,
   fieldOf,
-  invalid,
   isList,
   parseJson,
   recordToJson,
   refuseUnknownFields,
 } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, searchQueryOf } from "../base/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, searchQueryOf } from "../base/index.ts";
 import type { FoundRecord, SearchPage, SearchQuery } from "../base/index.ts";
 import { searchRecords } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
@@ -46,7 +45,7 @@ export async function search(context: GatewayContext, exchange: Exchange): Promi
     ...asked,
   } as const;
   const { signal, open } = exchange;
-  const caller = { subject: exchange.origin?.subject ?? "", signal, holding: open };
+  const caller = { subject: exchange.subject, signal, holding: open };
   await open.answers.run(
     () => signal,
     async () => {

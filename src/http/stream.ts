@@ -1,6 +1,5 @@
 import type { ServerResponse } from "node:http";
-import { invalid } from "../api/index.ts";
-import { withFields } from "../base/index.ts";
+import { invalid, withFields } from "../base/index.ts";
 import type { ObservedCall, ProglogError } from "../base/index.ts";
 import { AnswerPlace, TopicStream } from "../service/index.ts";
 import type {

@@ -1,12 +1,12 @@
 /** The topic in the query of a request. */
-import { asWholeNumber, invalid, quote } from "../api/index.ts";
+import { asWholeNumber, quote } from "../api/index.ts";
 import type { RequestedTopic } from "../api/index.ts";
-import { ALL_PARTITIONS, checkTopicNames, withFields } from "../base/index.ts";
+import { ALL_PARTITIONS, invalid, withFields } from "../base/index.ts";
 import type { AppendTarget } from "../base/index.ts";
 import { findPartitions, tailsOf, targetOf } from "../service/index.ts";
 import type { PartitionReader, PartitionTails } from "../service/index.ts";
 import type { GatewayContext } from "./context.ts";
-import { readFlag, readQuery } from "./exchange.ts";
+import { readFlag } from "./exchange.ts";
 import type { Exchange, Query } from "./exchange.ts";
 import { PARTITIONS_HEADER } from "./origin.ts";
 
@@ -22,14 +22,6 @@ export const TARGET_PARAMETERS: readonly string[] = ["topic", "partition", "crea
 /** The topic that a request names, for access control; empty: `default`. */
 export function topicIn(search: string): string {
   return new URLSearchParams(search).get("topic") ?? "";
-}
-
-/** The names in `topics=a,b`, which is the only parameter. */
-export function topicListIn({ search }: Exchange): string[] {
-  const list = readQuery(search, ["topics"]).get("topics") ?? "";
-  const names = list === "" ? [] : list.split(",");
-  checkTopicNames(names);
-  return names;
 }
 
 /** The readers of the partition in the query. The gateway has checked the permission. */

@@ -5,7 +5,6 @@ import {
   CONSUMER_ORDERS,
   describe,
   fieldOf,
-  invalid,
   parseJson,
   readRecord,
   recordToJson,
@@ -14,7 +13,7 @@ import {
   WORK_OUTCOMES,
 } from "../api/index.ts";
 import type { JsonObject } from "../api/index.ts";
-import { DEFAULT_TOPIC } from "../base/index.ts";
+import { DEFAULT_TOPIC, invalid, UINT32_MAX } from "../base/index.ts";
 import type {
   ConsumerStart,
   Lease,
@@ -32,8 +31,6 @@ import * as limits from "./limits.ts";
 import { readPosition } from "./position.ts";
 import { readTopic } from "./topics.ts";
 
-/** The largest number in most fields of gRPC. */
-const UINT32_MAX = 2 ** 32 - 1;
 const OF_BODY: ReadonlySet<string> = new Set([
   "worker",
   "request_id",

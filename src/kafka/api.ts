@@ -1,5 +1,5 @@
 /** An API of the Kafka protocol: its versions, and the codecs of its request and response. */
-import { ProglogError } from "../base/index.ts";
+import { invalid, ProglogError } from "../base/index.ts";
 import { structCodec } from "./codec.ts";
 import type { StructCodec } from "./codec.ts";
 import type { Decoded, Encodable, Fields } from "./fields.ts";
@@ -134,10 +134,7 @@ class MessageCodecs {
     if (codec === undefined) {
       const { name, min, max } = this.#table;
       if (!(version >= min && version <= max)) {
-        throw new ProglogError(
-          "INVALID_ARGUMENT",
-          `${name} has no version ${version} here; supported are ${min} to ${max}`,
-        );
+        throw invalid(`${name} has no version ${version} here; supported are ${min} to ${max}`);
       }
       codec = structCodec(this.#table[this.#kind], version, isFlexible(this.#table, version));
       this.#codecs.set(version, codec);

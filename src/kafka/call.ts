@@ -1,3 +1,4 @@
+import type { Duplex } from "node:stream";
 import { ProglogError } from "../base/index.ts";
 import type { AppendOrigin, Observer, TopicSettings } from "../base/index.ts";
 import type { Coordinator, GroupClient } from "../coordinator/index.ts";
@@ -41,6 +42,8 @@ export interface KafkaServices {
   /** Undefined: clients need not authenticate, except as TLS and the gate require. */
   readonly authentication: Authentication | undefined;
   readonly observer: Observer;
+  /** Counts a connection for its subject until it is closed. Returns false if that has too many. */
+  readonly admit?: ((socket: Duplex, subject: string) => boolean) | undefined;
 }
 
 /** What the requests of one connection share. */
@@ -49,6 +52,8 @@ export interface ConnectionState {
   readonly name: string;
   /** From 1, in the order in which this server has accepted its connections. */
   readonly number: number;
+  /** A small object, because transactional ids keep it after the connection has closed. */
+  readonly client: { isConnected: boolean };
   readonly order: ProducerOrder;
   readonly timeouts: Timeouts;
   readonly ahead: ReadAhead;

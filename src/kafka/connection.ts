@@ -1,5 +1,5 @@
 import type { Socket } from "node:net";
-import { assert, Deque, ProglogError } from "../base/index.ts";
+import { assert, Deque, invalid, ProglogError, reportLimit } from "../base/index.ts";
 import type { CallKind, CallObserver, ObservedCall } from "../base/index.ts";
 import type { Account } from "../service/index.ts";
 import { KafkaCall } from "./call.ts";
@@ -99,11 +99,15 @@ export class KafkaConnection {
     this.#options = options;
     this.#login = new Login(socket, options.services);
     const { remoteAddress = "", remotePort = 0 } = socket;
-    this.#account = options.room.meter.open((reason) => this.#refuse(reason));
+    this.#account = options.room.meter.open((reason) => {
+      reportLimit(options.services.observer, "call_memory", this.#account.subject);
+      this.#refuse(reason);
+    });
     this.#clientHost = `/${remoteAddress}`;
     this.#state = {
       name: `${remoteAddress}:${remotePort}`,
       number: options.number,
+      client: { isConnected: true },
       order: new ProducerOrder(),
       timeouts: new Timeouts(),
       ahead: new ReadAhead(options.room, this.#account, this.#ending.signal),
@@ -121,6 +125,7 @@ export class KafkaConnection {
     const forget = this.#login.onRevoked(() => this.#refuse("its user has changed or is removed"));
     const timer = setTimeout(() => this.#checkLogin(), limits.kafkaLoginTimeoutMs);
     socket.on("close", () => {
+      this.#state.client.isConnected = false;
       forget();
       clearTimeout(timer);
       unwatch();
@@ -130,6 +135,16 @@ export class KafkaConnection {
     });
     socket.on("timeout", () => this.#timedOut());
     socket.setTimeout(this.#timeoutMs);
+    this.#countForSubject();
+  }
+
+  /** From its login on, the connection counts for its subject. */
+  #countForSubject(): void {
+    const { isOpen, caller } = this.#login;
+    if (!isOpen || caller === undefined || this.#account.subject === caller.subject) return;
+    this.#account.subject = caller.subject;
+    if (this.#options.services.admit?.(this.#socket, caller.subject) !== false) return;
+    this.#refuse("the client has its share of connections");
   }
 
   /** Answers the requests that are being processed, then closes the connection, at the latest after a time. */
@@ -271,8 +286,7 @@ export class KafkaConnection {
       return { header, handler };
     }
     const what = handler === undefined ? `API ${apiKey}` : handler.name;
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
+    throw invalid(
       `the client uses ${what} in version ${apiVersion}, which this server does not have`,
     );
   }
@@ -348,6 +362,7 @@ export class KafkaConnection {
     }
     if (this.#exchanges.length > 1) this.#proceedSoon();
     else this.#proceed();
+    this.#countForSubject();
     // The client needs time to read why.
     if (this.#login.hasFailed) {
       setTimeout(() => this.#socket.destroy(), limits.kafkaLoginFailedMs);

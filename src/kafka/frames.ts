@@ -1,4 +1,4 @@
-import { ProglogError } from "../base/index.ts";
+import { invalid } from "../base/index.ts";
 
 /**
  * Splits a stream into messages, each of which follows its length (int32). Memory is used only for
@@ -51,10 +51,7 @@ export class Frames {
     if (this.#received < Frames.LENGTH_BYTES) return undefined;
     const length = this.#declaredLength();
     if (length >= 0 && length <= bytesMax) return length;
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
-      `a request declares ${length} bytes; at most ${bytesMax} are allowed`,
-    );
+    throw invalid(`a request declares ${length} bytes; at most ${bytesMax} are allowed`);
   }
 
   #declaredLength(): number {

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { below, seededRandom } from "../base/index.ts";
-import { Lease, Pool } from "./memory-pool.ts";
+import { Allocation, Pool } from "./memory-pool.ts";
 
 const MiB = 2 ** 20;
 
@@ -10,66 +10,69 @@ function poolOf(meter = { free: Infinity }): Pool {
   return new Pool(60 * MiB, meter, () => undefined);
 }
 
-function ask(pool: Pool, bytes: number): Lease {
-  const lease = new Lease();
-  if (!pool.tryTake(lease, bytes)) void pool.wait(lease, bytes);
-  return lease;
+function ask(pool: Pool, bytes: number): Allocation {
+  const allocation = new Allocation();
+  if (!pool.tryTake(allocation, bytes)) void pool.wait(allocation, bytes);
+  return allocation;
 }
 
-const askOften = (pool: Pool, count: number, bytes: number): Lease[] =>
+const askOften = (pool: Pool, count: number, bytes: number): Allocation[] =>
   Array.from({ length: count }, () => ask(pool, bytes));
-const granted = (leases: readonly Lease[]): Lease[] => leases.filter(({ bytes }) => bytes > 0);
+const granted = (allocations: readonly Allocation[]): Allocation[] =>
+  allocations.filter(({ bytes }) => bytes > 0);
 
-test("leases of one size leave room for smaller ones", () => {
+test("allocations of one size leave room for smaller ones", () => {
   const pool = poolOf();
   assert.equal(granted(askOften(pool, 100, MiB)).length, 40 + 17);
   assert.equal(granted(askOften(pool, 100, MiB / 16)).length, 45);
   assert.equal(ask(pool, 4_096).bytes, 4_096);
 });
 
-test("size classes take turns, and each serves its oldest lease first", () => {
+test("size classes take turns, and each serves its oldest allocation first", () => {
   const pool = poolOf();
   const many = askOften(pool, 10, 20 * MiB);
   const other = ask(pool, 10 * MiB);
-  pool.release(many[0] as Lease);
-  pool.release(many[1] as Lease);
+  pool.release(many[0] as Allocation);
+  pool.release(many[1] as Allocation);
   assert.deepEqual(granted([...many, other]), [many[2], other]);
 });
 
-test("a lease beyond the limit runs when half is free, and smaller ones do not pass it", () => {
+test("an allocation beyond the limit runs when half is free, and smaller ones do not pass it", () => {
   const pool = poolOf();
   const before = askOften(pool, 3, 10 * MiB);
-  const [huge, second] = askOften(pool, 2, 500 * MiB) as [Lease, Lease];
+  const [huge, second] = askOften(pool, 2, 500 * MiB) as [Allocation, Allocation];
   assert.equal(ask(pool, 10 * MiB).bytes, 0);
-  pool.release(before[0] as Lease);
+  pool.release(before[0] as Allocation);
   assert.deepEqual([huge.bytes, second.bytes], [500 * MiB, 0]);
   assert.equal(pool.chargeFor(huge), 40 * MiB);
 });
 
-test("while other ports fill the meter, one large lease at a time is served, and all small ones", () => {
+test("while other ports fill the meter, one large allocation at a time is served, and all small ones", () => {
   const meter = { free: 0 };
   const pool = poolOf(meter);
-  const leases = askOften(pool, 3, MiB);
-  assert.equal(granted(leases).length, 1);
+  const allocations = askOften(pool, 3, MiB);
+  assert.equal(granted(allocations).length, 1);
   assert.equal(ask(pool, 4_096).bytes, 4_096);
   meter.free = 100 * MiB;
   pool.admit();
-  assert.equal(granted(leases).length, 3);
+  assert.equal(granted(allocations).length, 3);
 });
 
-test("every lease is served in the end, and nothing is left behind", () => {
+test("every allocation is served in the end, and nothing is left behind", () => {
   const random = seededRandom(40);
   const pool = poolOf();
-  const leases = new Set<Lease>();
-  const release = (lease: Lease): void => {
-    pool.release(lease);
-    leases.delete(lease);
+  const allocations = new Set<Allocation>();
+  const release = (allocation: Allocation): void => {
+    pool.release(allocation);
+    allocations.delete(allocation);
   };
   for (let step = 0; step < 2_000; step++) {
-    leases.add(ask(pool, 1 + below(random, 2 ** below(random, 25))));
-    if (below(random, 10) > 0) release([...leases][below(random, leases.size)] as Lease);
-    assert.ok([...leases].reduce((sum, { bytes }) => sum + bytes, 0) <= 60 * MiB);
+    allocations.add(ask(pool, 1 + below(random, 2 ** below(random, 25))));
+    if (below(random, 10) > 0)
+      release([...allocations][below(random, allocations.size)] as Allocation);
+    assert.ok([...allocations].reduce((sum, { bytes }) => sum + bytes, 0) <= 60 * MiB);
   }
-  while (leases.size > 0) release(granted([...leases])[0] ?? assert.fail("all leases wait"));
-  assert.deepEqual([pool.isCrowded, pool.allowance(new Lease())], [false, 10 * MiB]);
+  while (allocations.size > 0)
+    release(granted([...allocations])[0] ?? assert.fail("all allocations wait"));
+  assert.deepEqual([pool.isCrowded, pool.allowance(new Allocation())], [false, 10 * MiB]);
 });

@@ -1,5 +1,5 @@
 /**
- * The memory of Kafka's requests, from their first byte until their answer is sent. A request leases it
+ * The memory of Kafka's requests, from their first byte until their answer is sent. A request allocates it
  * from four pools, and waits if a pool is full:
  *
  * 1. `requests`: the bytes of a large request, before the server reads them from the socket.
@@ -18,7 +18,7 @@ import { ProglogError } from "../base/index.ts";
 import { processMeter } from "../service/index.ts";
 import type { Account, Meter } from "../service/index.ts";
 import * as limits from "./limits.ts";
-import { Lease, Pool } from "./memory-pool.ts";
+import { Allocation, Pool } from "./memory-pool.ts";
 
 /** The memory of a view of a buffer. */
 const VIEW_BYTES = 100;
@@ -99,10 +99,10 @@ export function processRoom(): Room {
 export class RequestRoom {
   readonly #room: Room;
   readonly #account: Account;
-  readonly #request = new Lease();
-  readonly #work = new Lease();
-  readonly #answer = new Lease();
-  readonly #read = new Lease();
+  readonly #request = new Allocation();
+  readonly #work = new Allocation();
+  readonly #answer = new Allocation();
+  readonly #read = new Allocation();
   #lastRead: Promise<unknown> | undefined;
   #frameBytes = 0;
   #chargedBytes = 0;
@@ -133,11 +133,13 @@ export class RequestRoom {
     return this.#request.bytes > 0;
   }
 
-  /** Leases the bytes of a request that is still to arrive. `onRoom` follows if it had to wait. */
+  /** Allocates the bytes of a request that is still to arrive. `onRoom` follows if it had to wait. */
   expect(bytes: number, onRoom: () => void): void {
     const { requests } = this.#room;
     if (requests.tryTake(this.#request, bytes)) return;
-    void requests.wait(this.#request, bytes).then((isGranted) => isGranted && onRoom());
+    void requests
+      .wait(this.#request, bytes, this.#account.subject)
+      .then((isGranted) => isGranted && onRoom());
   }
 
   arrived(bytes: number): void {
@@ -147,19 +149,19 @@ export class RequestRoom {
     this.#charge();
   }
 
-  /** Leases the memory for the work. If it returns false, call `waitToWork`. */
+  /** Allocates the memory for the work. If it returns false, call `waitToWork`. */
   tryToWork(bytes: number): boolean {
     if (this.#work.bytes > 0) return true;
-    const isGranted = this.#room.work.tryTake(this.#work, bytes + this.#unleasedBytes);
+    const isGranted = this.#room.work.tryTake(this.#work, bytes + this.#unallocatedBytes);
     this.#charge();
     return isGranted;
   }
 
   waitToWork(bytes: number): Promise<void> {
-    return this.#wait(this.#room.work, this.#work, bytes + this.#unleasedBytes);
+    return this.#wait(this.#room.work, this.#work, bytes + this.#unallocatedBytes);
   }
 
-  /** Leases the first bytes for the answer, if it need not wait. True also if it has some already. */
+  /** Allocates the first bytes for the answer, if it need not wait. True also if it has some already. */
   tryToAnswer(bytes: number): boolean {
     if (this.#answer.bytes > 0) return true;
     const isGranted = this.#room.answers.tryTake(this.#answer, bytes);
@@ -234,13 +236,14 @@ export class RequestRoom {
     if (this.#read.linked) reads.release(this.#read);
   }
 
-  /** A small request arrives without a lease, and counts as work. */
-  get #unleasedBytes(): number {
+  /** A small request arrives without an allocation, and counts as work. */
+  get #unallocatedBytes(): number {
     return this.mayArrive ? 0 : this.#frameBytes;
   }
 
-  async #wait(pool: Pool, lease: Lease, bytes: number): Promise<void> {
-    const isGranted = !this.#isCancelled && (await pool.wait(lease, bytes));
+  async #wait(pool: Pool, allocation: Allocation, bytes: number): Promise<void> {
+    const isGranted =
+      !this.#isCancelled && (await pool.wait(allocation, bytes, this.#account.subject));
     if (!isGranted) throw new ProglogError("CANCELLED", "the connection is closed");
     this.#charge();
   }
@@ -248,9 +251,9 @@ export class RequestRoom {
   #charge(): void {
     const { work, answers, reads } = this.#room;
     const ownBytes = this.mayArrive || this.#work.bytes === 0 ? this.#frameBytes : 0;
-    const leasedBytes =
+    const allocatedBytes =
       work.chargeFor(this.#work) + answers.chargeFor(this.#answer) + reads.chargeFor(this.#read);
-    const change = ownBytes + leasedBytes - this.#chargedBytes;
+    const change = ownBytes + allocatedBytes - this.#chargedBytes;
     this.#chargedBytes += change;
     this.#account.hold(change);
   }

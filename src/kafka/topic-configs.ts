@@ -1,7 +1,7 @@
 import {
   COMPACTION_ENABLED,
   EFFECTIVE_SETTINGS,
-  KAFKA_NOTE,
+  isNote,
   settingInteger,
   topicSettingNames,
   unknownTopicSetting,
@@ -107,9 +107,7 @@ const UNLISTED: ReadonlySet<string> = new Set([
  * replace them all, so they never see those that the server adds.
  */
 export function visibleNames(settings: TopicSettings): string[] {
-  return Object.keys(settings).filter(
-    (name) => name !== COMPACTION_ENABLED && !name.startsWith(KAFKA_NOTE),
-  );
+  return Object.keys(settings).filter((name) => name !== COMPACTION_ENABLED && !isNote(name));
 }
 
 function isStored(name: string): name is StoredSettingName {

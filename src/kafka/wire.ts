@@ -4,7 +4,7 @@
  * plus one and 0 means null. Flexible versions of a message use the compact form. As in Kafka, every
  * negative length of the plain form means null.
  */
-import { ProglogError } from "../base/index.ts";
+import { invalid, type ProglogError } from "../base/index.ts";
 import * as limits from "./limits.ts";
 
 const TWO_TO_32 = 4_294_967_296;
@@ -193,7 +193,7 @@ function isUnknown(): boolean {
 }
 
 function malformed(problem: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", problem);
+  return invalid(problem);
 }
 
 function unexpectedNull(type: string): never {
@@ -256,7 +256,7 @@ export class WireWriter {
   uuid(value: string): void {
     const at = this.#reserve(16);
     const written = this.#chunk.write(value.replaceAll("-", ""), at, 16, "hex");
-    if (written !== 16) throw new ProglogError("INVALID_ARGUMENT", `not a UUID: ${value}`);
+    if (written !== 16) throw invalid(`not a UUID: ${value}`);
   }
 
   string(value: string | null, compact: boolean): void {
@@ -265,8 +265,7 @@ export class WireWriter {
       this.varint(length + 1);
     } else {
       if (length > PLAIN_STRING_BYTES_MAX) {
-        throw new ProglogError(
-          "INVALID_ARGUMENT",
+        throw invalid(
           `a string has ${length} bytes; this version allows ${PLAIN_STRING_BYTES_MAX}`,
         );
       }

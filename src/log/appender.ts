@@ -1,4 +1,4 @@
-import { assert, Deque, isError, ProglogError } from "../base/index.ts";
+import { assert, Deque, errorText, hasCode, ProglogError } from "../base/index.ts";
 import type { Entry } from "../base/index.ts";
 import { diskFull, durably, isDiskFull } from "./disk/disk-errors.ts";
 import type { DiskFile } from "./disk/disk.ts";
@@ -198,7 +198,7 @@ export class Appender {
       return await work();
     } catch (error) {
       // The disk was full before the truncation began; the log is unchanged.
-      if (error instanceof ProglogError && error.code === "RESOURCE_EXHAUSTED") throw error;
+      if (hasCode(error, "RESOURCE_EXHAUSTED")) throw error;
       throw this.fail("truncating the log failed", error);
     } finally {
       this.#exclusive = false;
@@ -269,7 +269,7 @@ export class Appender {
    */
   fail(what: string, cause: unknown): ProglogError {
     if (this.#failure !== undefined) return this.#failure;
-    const reason = isError(cause) ? cause.message : String(cause);
+    const reason = errorText(cause);
     const error = new ProglogError("STORAGE_FAILED", `${what}: ${reason}`, { cause });
     this.#failure = error;
     this.#options.observer.log("error", "log.storage-failed", { what, reason });

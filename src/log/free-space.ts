@@ -1,7 +1,8 @@
 import { randomBytes } from "node:crypto";
-import { isError, ProglogError } from "../base/index.ts";
+import { errorText, ProglogError } from "../base/index.ts";
 import { isDiskFull } from "./disk/disk-errors.ts";
-import type { Disk, DiskFile, DurableWriter } from "./disk/disk.ts";
+import type { Disk, DiskFile } from "./disk/disk.ts";
+import { callsOf } from "./disk/disk.ts";
 import * as limits from "./limits.ts";
 import type { ResolvedLogOptions } from "./options.ts";
 
@@ -69,8 +70,7 @@ export class SpaceGuard {
     } catch (error) {
       // Accept appends; on a full disk, the write itself fails.
       this.#freeBytes = Number.POSITIVE_INFINITY;
-      const reason = isError(error) ? error.message : String(error);
-      this.#options.observer.log("warn", "log.free-space-unknown", { reason });
+      this.#options.observer.log("warn", "log.free-space-unknown", { reason: errorText(error) });
     }
     this.#options.observer.gauge("log_free_bytes", this.#freeBytes);
   }
@@ -103,7 +103,7 @@ export function spareSpaceDisk(below: Disk, sparePath: string): Disk {
     idleFileClosers: below.idleFileClosers,
     open: async (path, mode) => {
       const file = await below.open(path, mode);
-      return mode === "read" ? file : new OverwritableFile(file, spare);
+      return mode === "read" ? file : overwritableFile(file, spare);
     },
     list: (directory) => below.list(directory),
     makeDirectory: (directory) => below.makeDirectory(directory),
@@ -189,63 +189,26 @@ class SpareFile {
   }
 }
 
-class OverwritableFile implements DiskFile {
-  readonly #file: DiskFile;
-  readonly #spare: SpareFile;
-
-  constructor(file: DiskFile, spare: SpareFile) {
-    this.#file = file;
-    this.#spare = spare;
-  }
-
-  read(into: Uint8Array, position: number): Promise<number> {
-    return this.#file.read(into, position);
-  }
-
-  write(bytes: Uint8Array, position: number): Promise<void> {
-    return this.#file.write(bytes, position).catch(async (error: unknown) => {
-      if (!isDiskFull(error) || position + bytes.length > (await this.#file.size())) throw error;
-      await this.#repeat(error, () => this.#file.write(bytes, position));
-    });
-  }
-
-  truncate(length: number): Promise<void> {
-    return this.#file.truncate(length).catch(async (error: unknown) => {
-      if (!isDiskFull(error) || length > (await this.#file.size())) throw error;
-      await this.#repeat(error, () => this.#file.truncate(length));
-    });
-  }
-
-  sync(): Promise<void> {
-    return this.#file.sync();
-  }
-
-  size(): Promise<number> {
-    return this.#file.size();
-  }
-
-  hasName(): Promise<boolean> {
-    return this.#file.hasName?.() ?? Promise.resolve(true);
-  }
-
-  openDurable(): Promise<DurableWriter | undefined> {
-    return this.#file.openDurable?.() ?? Promise.resolve(undefined);
-  }
-
-  close(): Promise<void> {
-    return this.#file.close();
-  }
-
-  async #repeat(first: unknown, call: () => Promise<void>): Promise<void> {
-    let error = first;
-    while (isDiskFull(error) && (await this.#spare.free())) {
-      try {
-        await call();
-        return;
-      } catch (again) {
-        error = again;
+function overwritableFile(file: DiskFile, spare: SpareFile): DiskFile {
+  /** Repeats a call that changes no byte after `end`, as long as spare space can be freed for it. */
+  const withSpare = (end: number, call: () => Promise<void>): Promise<void> =>
+    call().catch(async (first: unknown) => {
+      if (!isDiskFull(first) || end > (await file.size())) throw first;
+      let error = first;
+      while (isDiskFull(error) && (await spare.free())) {
+        try {
+          await call();
+          return;
+        } catch (again) {
+          error = again;
+        }
       }
-    }
-    throw error;
-  }
+      throw error;
+    });
+  return {
+    ...callsOf(file),
+    write: (bytes, position) =>
+      withSpare(position + bytes.length, () => file.write(bytes, position)),
+    truncate: (length) => withSpare(length, () => file.truncate(length)),
+  };
 }

@@ -30,10 +30,18 @@
 export { type Entry, ENTRY_TYPE, type EntryType } from "../base/index.ts";
 export { isRemovedIn, type Removed, shareBelow, topicBytesBetween } from "./cleanup/reclaimable.ts";
 export { nextAppendedAt, SegmentAges, type TimeRange } from "./cleanup/segment-ages.ts";
-export { emptiedTopics, isEmptied, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
+export { emptiedTopics, isEmptied, removalOfAll, REMOVALS_MAX } from "./cleanup/topic-retention.ts";
 export type { TotalCut } from "./cleanup/total-retention.ts";
 export { encodeFrames, FrameReader, type Frames, framesInSteps } from "./copy/frames.ts";
-export { cursorOfMarker, ReplayedState } from "./copy/replayed-state.ts";
+export { ReplayedState } from "./copy/replayed-state.ts";
+export {
+  cursorOfMarker,
+  decodeSide,
+  encodeSide,
+  markerOf,
+  type PrefixMarker,
+  type Side,
+} from "./format/side-file.ts";
 export {
   type DataDirectory,
   type DataDirectoryOptions,
@@ -58,17 +66,11 @@ export {
 } from "./format/compaction-entry.ts";
 export type { Control, SideState } from "./format/control-entries.ts";
 export { withoutRemoved } from "./format/emptied-entries.ts";
+export { erasedRangesMax } from "./limits.ts";
 export { checkFeatureLevel, ENTRY_HEADER_BYTES, FENCE_BYTES } from "./format/entry.ts";
-export { eraseRecords, type OffsetRange } from "./format/erased-batch.ts";
+export { eraseRecords, isErasable, type OffsetRange } from "./format/erased-batch.ts";
 export { decodeLogStart, encodeLogStart, type LogStart } from "./format/log-start.ts";
 export { newClusterId } from "./format/meta-file.ts";
-export {
-  decodeSide,
-  encodeSide,
-  markerOf,
-  type PrefixMarker,
-  type Side,
-} from "./format/side-file.ts";
 export type { HardState } from "./format/state-file.ts";
 export {
   comparePartitions,
@@ -108,7 +110,8 @@ export {
   topicWithId,
 } from "./read/partitions.ts";
 export type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
-export { awaitsCopy, type FoundBatch } from "./read/topic-reader.ts";
+export type { StoredBatch } from "./read/removed-batches.ts";
+export { awaitsCopy, type FoundBatch } from "./read/batch-finder.ts";
 export type { ConfigurationAt, TermRun } from "./recovery/history.ts";
 export type { RecoveryReport } from "./recovery/recovery.ts";
 export type { EntrySource, InTurn } from "./recovery/repair.ts";
@@ -119,6 +122,7 @@ export { CommittedTopics } from "./topics/committed-topics.ts";
 export { checkCompaction } from "./topics/compaction-rules.ts";
 export {
   checkErasure,
+  checkRoomForErasures,
   entryWithoutErased,
   Erasures,
   type KnownErasure,

@@ -8,10 +8,14 @@ const DAY_MS = 24 * 60 * 60 * 1000;
 
 /** Ranges of erased records that a log remembers, until it begins after their erasure. */
 export const erasedRangesMax = 50_000;
+/** Erasures and rounds of compaction that a log compares with a running read. After more, the read is repeated. */
+export const recentChangesMax = 4_096;
 /** Damaged bytes in which the server looks for the topics of lost entries. */
 export const lostBytesSearchedMax: number = 16 * MiB;
 /** More offsets than an entry for topics has. */
 export const lostOffsetsPerEntry: number = 2 ** 24;
+/** Topics or partitions that retention and rewriting look at in one turn of the event loop. */
+export const looksPerTurn = 5_000;
 /** Empty topics that one retention pass deletes, if their settings ask for it. */
 export const topicsEmptiedMax = 100;
 
@@ -25,7 +29,7 @@ export const zerosGroupBytesMax: number = 64 * KiB;
 export const zerosBytesMin: number = 64 * KiB;
 export const zerosBytesMax: number = 1 * MiB;
 
-/** The same for very small entries. */
+/** The offset index also gets a row after this many entries, because thousands of emptied ones fit into 4 KiB. */
 export const indexIntervalEntries = 1_000;
 /** The indexes of sealed segments in memory. */
 export const indexCacheBytesMax: number = 64 * MiB;

@@ -6,8 +6,7 @@ import { BatchRetention, expiredEnd } from "./cleanup/batch-retention.ts";
 import { ErasedSegments } from "./cleanup/erased-segments.ts";
 import { Reclaim } from "./cleanup/reclaim.ts";
 import { dropCountMax, planRetention } from "./cleanup/retention.ts";
-import { SegmentAges } from "./cleanup/segment-ages.ts";
-import type { TimeRange } from "./cleanup/segment-ages.ts";
+import { SegmentAges, type TimeRange } from "./cleanup/segment-ages.ts";
 import { TopicRetention } from "./cleanup/topic-retention.ts";
 import { planTotalCut } from "./cleanup/total-retention.ts";
 import type { TotalCut, TotalRule } from "./cleanup/total-retention.ts";
@@ -18,11 +17,9 @@ import { FilePool } from "./disk/file-pool.ts";
 import type { Control } from "./format/control-entries.ts";
 import { ENTRY_HEADER_BYTES } from "./format/entry.ts";
 import type { LogStart } from "./format/log-start.ts";
-import { decodeSide, markerOf } from "./format/side-file.ts";
-import type { PrefixMarker } from "./format/side-file.ts";
+import { cursorOfMarker, decodeSide, markerOf, type PrefixMarker } from "./format/side-file.ts";
 import type { HardState, StateFile } from "./format/state-file.ts";
-import { DEFAULT_PARTITION } from "./format/topic-entry.ts";
-import type { Removal } from "./format/topic-entry.ts";
+import { DEFAULT_PARTITION, type Removal } from "./format/topic-entry.ts";
 import { SpaceGuard } from "./free-space.ts";
 import * as limits from "./limits.ts";
 import { resolveLogOptions } from "./options.ts";
@@ -31,7 +28,7 @@ import { CommittedPartition } from "./read/committed-partition.ts";
 import { Reader, readTwice } from "./read/reader.ts";
 import type { ReadBatchesOptions, ReadEntriesOptions } from "./read/reader.ts";
 import { TailCache } from "./read/tail-cache.ts";
-import { TopicReader } from "./read/topic-reader.ts";
+import { BatchFinder } from "./read/batch-finder.ts";
 import {
   lastConfiguration,
   lastLogStart,
@@ -60,7 +57,7 @@ import { Indexes } from "./segment/indexes.ts";
 import type { Cursor, DamagedRange } from "./segment/scan.ts";
 import { DELETIONS_FILE, readReplaceable, unlinkIfThere } from "./segment/segment-files.ts";
 import { SegmentList } from "./segment/segment-list.ts";
-import { closingSide, newSalt, Segment, startOf, writeClosingSide } from "./segment/segment.ts";
+import { closingSide, newSalt, Segment, writeClosingSide } from "./segment/segment.ts";
 import { CommittedTopics } from "./topics/committed-topics.ts";
 import { withoutErased } from "./topics/erasures.ts";
 import { LogState } from "./topics/log-state.ts";
@@ -87,7 +84,7 @@ export class Log implements AsyncDisposable {
   readonly #repairLock = new RepairLock();
   readonly #state: LogState;
   readonly #committed: CommittedTopics;
-  readonly #topicReader: TopicReader;
+  readonly #batchFinder: BatchFinder;
   readonly #topicRetention: TopicRetention;
   readonly #batchRetention: BatchRetention;
   readonly #hold: Hold;
@@ -119,9 +116,9 @@ export class Log implements AsyncDisposable {
     this.#tail = new TailCache(options.tailCacheBytesMax);
     this.#committed = new CommittedTopics(this.#tail);
     this.#reader = new Reader(this.#segments, this.#tail);
-    this.#topicReader = new TopicReader(this.#segments, () => this.#appender.isBusy);
+    this.#batchFinder = new BatchFinder(this.#segments, () => this.#appender.isBusy);
     this.#topicRetention = new TopicRetention(this.#segments, this.#committed);
-    this.#batchRetention = new BatchRetention(this.#segments, this.#committed, this.#topicReader);
+    this.#batchRetention = new BatchRetention(this.#segments, this.#committed, this.#batchFinder);
     this.#committed.restore(state.topics.encode(), found.end.index - 1);
     this.#space = new SpaceGuard(options);
     this.#scrub = new Scrub(options, this.#segments, this.#repairLock);
@@ -143,7 +140,7 @@ export class Log implements AsyncDisposable {
       ...parts,
       options,
       hold,
-      erased: new ErasedSegments({ ...parts, topicReader: this.#topicReader, log: this }),
+      erased: new ErasedSegments({ ...parts, batchFinder: this.#batchFinder, log: this }),
       awaitsRepair: () => this.#awaitsRepair,
       endSegment: () => this.#appender.endSegment(),
       repairLock: this.#repairLock,
@@ -278,7 +275,7 @@ export class Log implements AsyncDisposable {
 
   /** The committed records of a partition. */
   partition(partition: Partition): CommittedPartition {
-    return new CommittedPartition(partition, this.#committed, this.#tail, this.#topicReader);
+    return new CommittedPartition(partition, this.#committed, this.#tail, this.#batchFinder);
   }
 
   /**
@@ -540,6 +537,7 @@ export class Log implements AsyncDisposable {
   async planTopicRemovals(nowMs: number): Promise<Removal[]> {
     await this.#topicRetention.findFront();
     return this.#topicRetention.planRemovals({
+      term: this.lastTerm,
       agesMs: (limitMs) => this.#ages.of(this.#segments.all, nowMs, limitMs),
       olderThan: (limitMs) => this.olderThan(limitMs, nowMs),
     });
@@ -660,7 +658,7 @@ export class Log implements AsyncDisposable {
     const side = { ...marker, salt: newSalt(random), previousFirstIndex: 0, previousBytes: 0 };
     await installMarker(this.#options, this.#stateFile, side);
     const parts = { disk, files: this.#files, directory, head: side, sizeBytes: 0 };
-    const segment = new Segment({ ...parts, end: startOf(side) });
+    const segment = new Segment({ ...parts, end: cursorOfMarker(side) });
     segment.useIndexes(new Indexes(side.previousTerm));
     for (const old of this.#segments.replaceAll(segment)) await old.forgetFiles();
     this.#segments.markIndexesUsed(segment);

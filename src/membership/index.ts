@@ -23,9 +23,8 @@
  *
  * Encoding and sockets belong to `transport/`. Reactions to events belong to their subscribers.
  */
-export { Deferred } from "./deferred.ts";
 export { Membership, type MembershipOptions } from "./membership.ts";
-export type { MembershipEvent } from "./membership-event.ts";
+export type { MembershipEvent } from "../gossip/index.ts";
 export type { GossipKeys, GossipWire } from "./dependencies.ts";
 export { candidates, nextStep, type ReconcileStep, replicaOf } from "./reconcile.ts";
 export { fileSnapshot, readSnapshot, type SnapshotStore } from "./snapshot.ts";

@@ -1,7 +1,6 @@
-import { below, ProglogError } from "../base/index.ts";
+import { backoffMs, below, Deferred, invalid, ProglogError, sleep } from "../base/index.ts";
 import type { Clock, Observer, Random } from "../base/index.ts";
 import type { Address } from "../gossip/index.ts";
-import { Deferred } from "./deferred.ts";
 import type { Addresses } from "./dependencies.ts";
 import * as limits from "./limits.ts";
 
@@ -127,23 +126,13 @@ export class Joiner {
 
   /** Doubles up to a maximum. Half of it is random, so that the members of a cluster do not retry at the same time. */
   #backOff(attempt: number): number {
-    const doubled = limits.joinRetryMsMin * 2 ** Math.min(attempt - 1, 10);
-    const longest = Math.min(limits.joinRetryMsMax, doubled);
+    const longest = backoffMs(attempt, limits.joinRetryMsMin, limits.joinRetryMsMax);
     return longest * (0.5 + below(this.#deps.random, 50) / 100);
   }
 
   /** Resolves after `ms`, or when the signal is aborted. */
   pause(ms: number, signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      const done = (): void => {
-        cancel();
-        signal.removeEventListener("abort", done);
-        resolve();
-      };
-      const cancel = this.#deps.clock.after(ms, done);
-      signal.addEventListener("abort", done);
-      if (signal.aborted) done();
-    });
+    return sleep(this.#deps.clock, ms, signal);
   }
 }
 
@@ -208,10 +197,7 @@ function parseSeed(text: string): Seed {
   const host = match?.[1] ?? match?.[2];
   const port = Number(match?.[3] ?? SERF_PORT);
   if (host === undefined || port > 65_535 || port === 0) {
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
-      `${text} is not an address of a server: use host:port`,
-    );
+    throw invalid(`${text} is not an address of a server: use host:port`);
   }
   return { host, port };
 }

@@ -18,5 +18,8 @@ export const rejoinCheckMs = 30_000;
 export const snapshotIntervalMs = 500;
 export const snapshotBytesMax: number = 1 * MiB;
 export const snapshotMembersMax = 1_024;
-/** Rounds per turn of membership, for listeners that cause new events. */
+/**
+ * A listener of membership events can cause further events, for example by sending a user event.
+ * `Membership` handles them in the same turn, and takes more than this many rounds for an endless loop.
+ */
 export const membershipRoundsMax = 1_000;

@@ -1,20 +1,6 @@
-import type { IncomingQuery, Member } from "../gossip/index.ts";
+import { onAbort } from "../base/index.ts";
+import type { MembershipEvent } from "../gossip/index.ts";
 import * as limits from "./limits.ts";
-
-export type MembershipEvent =
-  | { readonly kind: "join" | "leave" | "failed" | "update" | "reap"; readonly member: Member }
-  | {
-      readonly kind: "user";
-      readonly name: string;
-      readonly payload: Uint8Array;
-      /** Lamport time of the event. */
-      readonly time: number;
-      readonly coalesce: boolean;
-    }
-  /** A query of another member. `membership.respond(query, payload)` answers it. */
-  | { readonly kind: "query"; readonly query: IncomingQuery }
-  /** `count` events were dropped because the reader was slow. `members()` has the current state. */
-  | { readonly kind: "lost"; readonly count: number };
 
 /** Called synchronously for each event. Must not throw. */
 export type Listener = (event: MembershipEvent) => void;
@@ -40,7 +26,7 @@ export class EventHub {
     const unsubscribe = this.subscribe((event) => queue.push(event));
     const wake = (): void => queue.wake();
     this.#readers.add(wake);
-    signal?.addEventListener("abort", wake);
+    const release = onAbort(signal, wake);
     try {
       while (!this.#closed && signal?.aborted !== true) {
         yield* queue.take();
@@ -50,7 +36,7 @@ export class EventHub {
     } finally {
       unsubscribe();
       this.#readers.delete(wake);
-      signal?.removeEventListener("abort", wake);
+      release();
     }
   }
 

@@ -1,7 +1,10 @@
 import {
   assert,
+  Deferred,
   formatAddress,
+  invalid,
   labelsBy,
+  misconfigured,
   ProglogError,
   silentObserver,
   systemClock,
@@ -17,24 +20,22 @@ import type {
   IncomingQuery,
   Input,
   Member,
+  MembershipEvent,
   Profile,
+  QueryAnswer,
   QueryOptions,
   Tags,
 } from "../gossip/index.ts";
-import { Deferred } from "./deferred.ts";
 import type { Addresses, GossipKeys, GossipWire } from "./dependencies.ts";
 import { isSeed, Joiner } from "./joiner.ts";
 import * as limits from "./limits.ts";
 import { LogBudget } from "./log-budget.ts";
 import { EventHub } from "./membership-event.ts";
-import type { Listener, MembershipEvent } from "./membership-event.ts";
+import type { Listener } from "./membership-event.ts";
 import { changeKeys, KeyQueries, RunningQueries } from "./queries.ts";
-import type { QueryAnswer } from "./queries.ts";
 import { readSnapshot, SnapshotKeeper } from "./snapshot.ts";
 import type { Snapshot, SnapshotStore } from "./snapshot.ts";
 import { Ticker } from "./ticker.ts";
-
-export type { QueryAnswer };
 
 export interface MembershipOptions {
   readonly name: string;
@@ -198,10 +199,7 @@ export class Membership implements AsyncDisposable {
   keepJoined(addresses: readonly string[]): Promise<void> {
     const wrong = addresses.find((address) => !isSeed(address));
     if (wrong === undefined) return this.#keepJoined(addresses);
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
-      `${wrong} is not an address of a server: use host:port`,
-    );
+    throw invalid(`${wrong} is not an address of a server: use host:port`);
   }
 
   async #keepJoined(addresses: readonly string[]): Promise<void> {
@@ -425,7 +423,7 @@ export class Membership implements AsyncDisposable {
         const votes = `${membersFor} of ${membersAsked} say that it is this one`;
         this.#observer.log("error", "gossip.conflict-lost", { membersFor, membersAsked });
         const sentence = `another member is called ${this.name}: ${votes}`;
-        this.#onConflictLost(new ProglogError("CONFIGURATION", sentence));
+        this.#onConflictLost(misconfigured(sentence));
         return;
       }
       case "probed":

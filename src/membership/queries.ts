@@ -1,16 +1,14 @@
-import { ProglogError } from "../base/index.ts";
+import { onAbort, ProglogError } from "../base/index.ts";
 import type {
   Codec,
   GossipEvent,
   KeyOperation,
+  KeyReport,
   KeyResponse,
+  QueryAnswer,
   QueryOptions,
 } from "../gossip/index.ts";
 import type { GossipKeys } from "./dependencies.ts";
-
-export type QueryAnswer =
-  | { readonly kind: "ack"; readonly from: string }
-  | { readonly kind: "response"; readonly from: string; readonly payload: Uint8Array };
 
 type QueryEvent = Extract<GossipEvent, { kind: "query-ack" | "query-response" | "query-done" }>;
 
@@ -77,8 +75,7 @@ export class RunningQueries {
     answers: Answers,
     signal: AbortSignal | undefined,
   ): AsyncGenerator<QueryAnswer, void, undefined> {
-    const wake = (): void => answers.wake?.();
-    signal?.addEventListener("abort", wake);
+    const release = onAbort(signal, () => answers.wake?.());
     try {
       while (signal?.aborted !== true) {
         yield* answers.waiting.splice(0);
@@ -87,23 +84,10 @@ export class RunningQueries {
         await new Promise<void>((resolve) => (answers.wake = resolve));
       }
     } finally {
-      signal?.removeEventListener("abort", wake);
+      release();
       this.#running.delete(query);
     }
   }
-}
-
-/** The result of a key operation on all members. */
-export interface KeyReport {
-  /** Number of members, and of those that answered. A failure is an answer too. */
-  readonly asked: number;
-  readonly answered: number;
-  readonly failed: number;
-  /** Messages of members by their names, mostly about failures. */
-  readonly messages: ReadonlyMap<string, string>;
-  /** Keys in base64, with the number of members that have each, and of those that encrypt with each. */
-  readonly keys: ReadonlyMap<string, number>;
-  readonly primaryKeys: ReadonlyMap<string, number>;
 }
 
 export type AnswerTo = (query: QueryOptions, signal?: AbortSignal) => AsyncIterable<QueryAnswer>;

@@ -122,6 +122,10 @@ export class ClusterLog {
     this.#partitionDeps = { replica, clock, observer };
   }
 
+  isChanging(topic: string): boolean {
+    return this.#replica.appends.isChanging(topic);
+  }
+
   /** Answers appends that another server has forwarded. */
   answer(payload: Uint8Array, from: ReplicaId): Promise<Uint8Array> {
     return this.#forwarded.answer(payload, from);
@@ -228,6 +232,10 @@ export class ClusterLog {
 
   countRecords(of: PartitionId, from: number, to: number = Infinity): number {
     return this.#replica.partitions.countRecords(of, from, to);
+  }
+
+  deferredUntilMs(of: PartitionId): number | undefined {
+    return this.#replica.compaction.deferredUntilMs(of);
   }
 
   get retention(): Replica["retention"] {
@@ -391,8 +399,22 @@ export class ReplicaPartition {
     return this.#deps.replica.erasures;
   }
 
+  hasChanged(erasures: number, from: number, to: number): boolean {
+    return this.#deps.replica.hasChanged(erasures, this, { from, to });
+  }
+
   get isCompacted(): boolean {
     return this.#records.isCompacted;
+  }
+
+  get lastErasure(): number | undefined {
+    return this.#deps.replica.topicTable.erasures.lastIndexIn(this) || undefined;
+  }
+
+  erasedFrom(offset: number): number {
+    const { erasures } = this.#deps.replica.topicTable;
+    const ranges = erasures.within(this, { from: offset, to: Infinity });
+    return ranges.reduce((sum, { from, to }) => sum + to - from, 0);
   }
 
   isErased(offset: number): boolean {

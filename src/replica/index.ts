@@ -54,6 +54,7 @@ export type {
 } from "./compaction/options.ts";
 export type { PeerMessage, RaftEnvelope } from "../raft/index.ts";
 export type { Peers } from "./dependencies.ts";
+export { changeOrTimeout, LeaderWait } from "./forward/leader-wait.ts";
 export { ProducerTable } from "./producers/producers.ts";
 export { recoverAlone } from "./recover.ts";
 export { Replica } from "./replica.ts";

@@ -1,7 +1,6 @@
-import { PendingMap, ProglogError } from "../base/index.ts";
+import { abortError, PendingMap, ProglogError } from "../base/index.ts";
 import type { Clock } from "../base/index.ts";
 import type { ReadIndexResult, ReadState } from "../raft/index.ts";
-import { abortError } from "./appends/checks.ts";
 import * as limits from "./limits.ts";
 
 export interface ReadRoundsDeps {

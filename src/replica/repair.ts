@@ -1,4 +1,4 @@
-import { AssertionError, ProglogError } from "../base/index.ts";
+import { problemOf, ProglogError } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
 import type { DamagedRange, Entry, EntrySource, InTurn } from "../log/index.ts";
 import type { FetchedEntries, FetchEntries, PeerMessage, ReplicaId } from "../raft/index.ts";
@@ -125,10 +125,9 @@ export class Repair {
       observer.log("info", "replica.segment-mended");
       if (!this.isNeeded()) onRepaired();
     } catch (caught) {
-      if (caught instanceof AssertionError) throw caught;
       // The segment may also have been truncated or replaced meanwhile; then there is nothing to
       // repair.
-      const error = ProglogError.from(caught);
+      const error = problemOf(caught);
       const isNew = this.hasUntriedSources;
       this.#failed = { fromIndex: next.fromIndex, attempts: this.#failures + 1 };
       if (error.code === "STORAGE_FAILED") onFailed(error);

@@ -1,4 +1,5 @@
 import {
+  abortError,
   COMPACTION_LEVEL,
   DEFAULT_TARGET,
   DEFAULT_TOPIC,
@@ -9,6 +10,7 @@ import {
   systemClock,
   systemRandom,
   TOPICS_LEVEL,
+  unknownTopic,
 } from "../base/index.ts";
 import type {
   AppendAnswer,
@@ -26,18 +28,28 @@ import type {
   TargetedBatch,
   TopicPartition,
 } from "../base/index.ts";
-import { awaitsCopy, checkErasure, partitionNamed, Partitions, tryErasure } from "../log/index.ts";
+import {
+  awaitsCopy,
+  checkErasure,
+  checkRoomForErasures,
+  partitionNamed,
+  Partitions,
+  topicNamed,
+  tryErasure,
+} from "../log/index.ts";
 import type {
   CommittedPartition,
+  Erasure,
   OffsetRange,
   Partition,
+  PartitionId,
   PartitionRecords,
   TopicRequest,
   TopicTable,
 } from "../log/index.ts";
 import type { PeerMessage, ReadState, ReplicaId } from "../raft/index.ts";
 import { Appends } from "./appends/appends.ts";
-import { abortError, checkOffset } from "./appends/checks.ts";
+import { checkOffset } from "./appends/checks.ts";
 import { levelRefusal } from "./appends/topic-rules.ts";
 import { Compaction } from "./compaction/compaction.ts";
 import { Consensus } from "./consensus/consensus.ts";
@@ -281,6 +293,11 @@ export class Replica implements AsyncDisposable {
     return this.#options.log.committedTopics.erasures;
   }
 
+  /** Whether a record of the range may have changed since `erasures` had this value. */
+  hasChanged(erasures: number, of: PartitionId, range: OffsetRange): boolean {
+    return this.#options.log.committedTopics.changes.hasSince(erasures, of, range);
+  }
+
   /** The removed records on this replica's disk. */
   get reclaimStatus(): ReclaimStatus {
     return this.#options.log.reclaimStatus;
@@ -497,19 +514,44 @@ export class Replica implements AsyncDisposable {
     if (isCommitted) await this.#retention.removeBefore(records, offset);
   }
 
+  /** Removes all records of a topic. Resolves with the end of each partition, or rejects with `UNKNOWN_LOG`. */
+  async truncateTopic(name: string, signal?: AbortSignal): Promise<number[]> {
+    // A leader that was replaced would find nothing to remove, and report success.
+    await this.readBarrier(signal);
+    const topic = topicNamed(this.topicTable, name);
+    if (topic === undefined) throw unknownTopic(name, this.topicTable.names);
+    return this.#retention.removeAll(topic.partitions.map((id) => this.partitions.recordsOf(id)));
+  }
+
   /**
    * Erases the content of records for good; see `EraseRecords` of the protocol. Tries it first,
    * because each server has to be able to do it. Rejects with `UNKNOWN_LOG`, with `OFFSET_OUT_OF_RANGE` unless all of the records
-   * were appended, and with the errors of `tryErasure`.
+   * were appended, and with the errors of `tryErasure`. `prepare` runs between these checks and the erasure.
    */
-  async eraseRecords(of: TopicPartition, range: OffsetRange): Promise<void> {
+  async eraseRecords(
+    of: TopicPartition,
+    range: OffsetRange,
+    prepare?: () => Promise<void>,
+  ): Promise<void> {
     const { log } = this.#options;
     const records = this.partitions.find(of, log.topics);
     const { topicId, partition } = records;
     const erasure = { topicId, partition, from: range.from, to: range.to };
     checkErasure(records, erasure, log.topics.erasures);
     await tryErasure(records, range);
-    await this.#retention.erase(erasure);
+    if (prepare !== undefined) await prepare();
+    await this.#retention.erase([erasure]);
+  }
+
+  /** Erases committed records that the caller has tried to erase. Rejects like `checkRoomForErasures`. */
+  async eraseAll(erasures: readonly Erasure[]): Promise<void> {
+    this.checkRoomForErasures(erasures.length);
+    await this.#retention.erase(erasures);
+  }
+
+  /** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges of erased records. */
+  checkRoomForErasures(count: number): void {
+    checkRoomForErasures(this.#options.log.topics.erasures, count);
   }
 
   /** Refuses new appends, answers the accepted ones, and removes all listeners. */

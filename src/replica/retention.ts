@@ -1,6 +1,6 @@
 import { assert, DEFAULT_TOPIC_ID, ProglogError, withFields } from "../base/index.ts";
 import type { Clock, Observer } from "../base/index.ts";
-import { emptiedTopics, encodeRemovals } from "../log/index.ts";
+import { emptiedTopics, encodeRemovals, removalOfAll, REMOVALS_MAX } from "../log/index.ts";
 import type { Erasure, LogStart, PartitionRecords, Removal } from "../log/index.ts";
 import type { Appends } from "./appends/appends.ts";
 import type { ReplicaLog } from "./dependencies.ts";
@@ -80,6 +80,25 @@ export class Retention {
     await this.#remove([await this.#log.removalBefore(row, offset)]);
   }
 
+  /** Removes the committed records of the partitions of one topic, by one entry. Resolves with their ends. */
+  async removeAll(partitions: readonly PartitionRecords[]): Promise<number[]> {
+    const ends = new Map(partitions.map((records) => [records, records.highWatermark]));
+    const removals: Removal[] = [];
+    for (const [records, end] of ends) {
+      if (records.topicId === DEFAULT_TOPIC_ID) await this.#startDefaultAt(end);
+      else if (end > records.lowestOffset) removals.push(await this.#removalTo(end, records));
+    }
+    await this.#remove(removals);
+    return [...ends.values()];
+  }
+
+  async #removalTo(end: number, records: PartitionRecords): Promise<Removal> {
+    const row = this.#log.topics.partition(records);
+    if (row === undefined) throw new ProglogError("UNKNOWN_LOG", "the topic is being deleted");
+    // Unless an append is in flight, the size of the removed records is known exactly.
+    return end === row.nextOffset ? removalOfAll(row) : this.#log.removalBefore(row, end);
+  }
+
   /** `default` has no row in the table of topics: its lowest offset is a part of the log start. */
   async #startDefaultAt(offset: number): Promise<void> {
     const plan = (): LogStart => {
@@ -128,10 +147,12 @@ export class Retention {
     await this.#appends.propose({ kind: "logStart", plan }, {});
   }
 
-  /** Erases the content of records. */
-  async erase(erasure: Erasure): Promise<void> {
-    const payload = encodeRemovals([], [erasure]);
-    await this.#appends.propose({ kind: "removal", payload }, {});
+  /** Erases the content of records, in the order of the ranges. */
+  async erase(erasures: readonly Erasure[]): Promise<void> {
+    for (let at = 0; at < erasures.length; at += REMOVALS_MAX) {
+      const payload = encodeRemovals([], erasures.slice(at, at + REMOVALS_MAX));
+      await this.#appends.propose({ kind: "removal", payload }, {});
+    }
   }
 
   /**

@@ -24,22 +24,10 @@ export class TableReports {
   constructor(deps: TableReportsDeps) {
     const { observer } = deps;
     this.#deps = deps;
-    this.#partitions = new TableUsage(observer, "partitions", "Delete topics that are not used.");
-    this.#batches = new TableUsage(
-      observer,
-      "producer_batches",
-      "Use fewer idempotent producers, or let each write to fewer partitions.",
-    );
-    this.#erasures = new TableUsage(
-      observer,
-      "erased_ranges",
-      "Delete old records, or shorten the retention.",
-    );
-    this.#transactions = new TableUsage(
-      observer,
-      "open_transactions",
-      "End transactions sooner, or let each write to fewer partitions.",
-    );
+    this.#partitions = new TableUsage(observer, "partitions");
+    this.#batches = new TableUsage(observer, "producer_batches");
+    this.#erasures = new TableUsage(observer, "erased_ranges");
+    this.#transactions = new TableUsage(observer, "open_transactions");
   }
 
   /** Only the leader knows which batches are recent, and who created topics. */

@@ -41,9 +41,10 @@ export async function awaitFreshness(
   tails: PartitionTails,
   request: ReadRequest,
   signal: AbortSignal,
+  subject: string,
 ): Promise<void> {
   if (request.minOffset !== undefined && isBehind(tails.log, request)) {
-    await tails.waitFor(request.minOffset, signal);
+    await tails.waitFor(request.minOffset, signal, subject);
   }
 }
 
@@ -56,6 +57,14 @@ type Encode<T> = (cursor: RecordCursor, term: number) => T;
 /** Runs the function when there is room for its answer. */
 type Turn<T> = (make: () => Promise<T | undefined>) => Promise<T | undefined>;
 
+/** The call that reads a single record. */
+export interface RecordReader<T> {
+  /** Default: a client without a name. */
+  readonly subject?: string | undefined;
+  readonly span?: Span | undefined;
+  readonly turn?: Turn<T> | undefined;
+}
+
 /**
  * Reads and encodes the first record at or after an offset. Throws `OFFSET_OUT_OF_RANGE`: below the
  * lowest offset at once; at or above the high watermark only after a read barrier, because this server
@@ -67,17 +76,17 @@ export async function readRecord<T>(
   offset: number,
   signal: () => AbortSignal,
   encode: Encode<T>,
-  span?: Span,
-  turn: Turn<T> = (make) => make(),
+  reader: RecordReader<T> = {},
 ): Promise<T> {
+  const { subject, turn = (make) => make() } = reader;
   const { log } = tails;
   if (offset >= log.highWatermark) await tails.all.topics.readBarrier(signal());
   const end = log.highWatermark;
   if (offset >= end) throw offsetOutOfRange(offset, log);
   for (let from = offset; from < end;) {
-    if (from >= log.stableOffset) await tails.waitFor(from, signal(), "stableOffset");
+    if (from >= log.stableOffset) await tails.waitFor(from, signal(), subject, "stableOffset");
     const { stableOffset } = log;
-    const record = await turn(() => readStable(tails, from, signal, encode, span));
+    const record = await turn(() => readStable(tails, from, signal, encode, reader));
     if (record !== undefined) return record;
     from = stableOffset;
   }
@@ -93,7 +102,7 @@ async function readStable<T>(
   offset: number,
   signal: () => AbortSignal,
   encode: Encode<T>,
-  span?: Span,
+  { subject, span }: RecordReader<T>,
 ): Promise<T | undefined> {
   const { log, all } = source;
   if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
@@ -110,15 +119,15 @@ async function readStable<T>(
       const batch = batches.find((each) => !isGapBatch(each)) ?? batches.at(-1);
       assert(batch !== undefined, "a read below the stable offset has a batch");
       next = Math.max(next, batchBaseOffset(batch));
-      const run = await inflateRun([batch]);
+      const run = await inflateRun([batch], subject);
       const { isLarge = false } = run;
       const found = isLarge ? undefined : recordOf(run, next, encode);
       return { found, endOffset: batchEndOffset(batch), isLarge };
-    });
+    }, subject);
     // This may wait long, so it does not hold a place of `recordReads`.
     const range = { offset: next, endOffset };
     const { chunk: record, nextOffset } = isLarge
-      ? await readLargeRecord(source, range, encode, signal())
+      ? await readLargeRecord(source, range, encode, signal(), subject)
       : { chunk: found, nextOffset: endOffset };
     if (record !== undefined) return record;
     next = nextOffset;
@@ -154,14 +163,15 @@ export async function consume(
   all: Tails,
   bytes: Buffer,
   signal: () => AbortSignal,
-  span: Span | undefined,
-  turn?: Turn<Buffer>,
+  reader: RecordReader<Buffer> = {},
   access?: Access,
 ): Promise<Buffer> {
   const decoded = decodeConsumeRequest(bytes);
   const found = tailsOf(all, decoded, access, signal);
   const tails = found instanceof Promise ? await found : found;
   const request = checkOffsets(tails.log, decoded);
-  if (needsFreshness(tails, request)) await awaitFreshness(tails, request, signal());
-  return readRecord(tails, request.offset, signal, encodeConsumeResponseAt, span, turn);
+  if (needsFreshness(tails, request)) {
+    await awaitFreshness(tails, request, signal(), reader.subject ?? "");
+  }
+  return readRecord(tails, request.offset, signal, encodeConsumeResponseAt, reader);
 }

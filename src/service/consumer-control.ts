@@ -1,4 +1,13 @@
-import type { ConsumerOrder, WorkRequest, WorkResponse } from "../base/index.ts";
+import type {
+  ConsumerOrder,
+  GroupLane,
+  GroupPartition,
+  GroupTopic,
+  ProglogError,
+  TopicPartition,
+  WorkRequest,
+  WorkResponse,
+} from "../base/index.ts";
 
 /** The client of a call. The port has checked its permissions. */
 export interface WorkCaller {
@@ -22,57 +31,19 @@ export interface ConsumerKey {
   readonly topic: string;
 }
 
-export interface ConsumerPartition {
-  readonly partition: number;
-  /** The lowest unfinished offset. */
-  readonly committed: number;
-  readonly end: number;
-  readonly lagRecords: number;
-  /** Why its records cannot be read, if they cannot. */
-  readonly problem: string | undefined;
-}
-
-/** The front of a lane that is leased, or that waits after a failure. */
-export interface ConsumerLane {
-  /** The group's topic, or that of its dead letters. */
-  readonly topic: string;
-  readonly partition: number;
-  readonly offset: number;
-  /** Undefined unless the lane is leased. */
-  readonly worker: string | undefined;
-  readonly failures: number;
-  readonly expiries: number;
-  /** The time until the next attempt; 0 for a leased lane. */
-  readonly waitMs: number;
-  /** The time since the record was first leased. */
-  readonly ageMs: number;
-  readonly error: string;
-}
-
-export interface ConsumerSummary extends ConsumerKey {
-  readonly order: ConsumerOrder;
+export interface ConsumerSummary extends ConsumerKey, Omit<GroupTopic, "lanes"> {
   /** The subject in whose share of the tables the group is. */
   readonly owner: string;
   readonly sizeBytes: number;
-  /** The workers that have a lease, or have called recently. */
-  readonly workers: readonly string[];
-  readonly lagRecords: number;
-  readonly leasedRecords: number;
-  /** Lanes whose first record waits for its next attempt. */
-  readonly waitingLanes: number;
   /** The largest `ageMs` of its lanes; 0 without any. */
   readonly oldestAgeMs: number;
-  readonly deadTopic: string;
-  /** Dead letters that no redrive has covered. */
-  readonly deadRecords: number;
-  /** Records that were erased, or removed by retention, before the group had finished them. */
-  readonly skippedRecords: number;
 }
 
 export interface ConsumerDescription extends ConsumerSummary {
-  readonly partitions: readonly ConsumerPartition[];
+  /** `committed` is the lowest unfinished offset. */
+  readonly partitions: readonly (GroupPartition & { readonly committed: number })[];
   /** The oldest first. */
-  readonly lanes: readonly ConsumerLane[];
+  readonly lanes: readonly GroupLane[];
   readonly omittedLanes: number;
 }
 
@@ -97,17 +68,20 @@ export interface ConsumerTable {
   describe(key: ConsumerKey, lanesMax: number): ConsumerDescription | undefined;
   /** Rejects with `GROUP_IN_USE` while the group has leases or polls, as `delete` does. */
   reset(request: ConsumerReset): Promise<void>;
-  /** The topic of its dead letters stays. */
+  /** The topic of its dead letters stays, or is kept for `deadKeptMs`. */
   delete(key: ConsumerKey): Promise<void>;
   /** Lets the group handle its dead letters, up to their present end. Resolves with their number. */
   redrive(key: ConsumerKey): Promise<number>;
-  /** Makes the first record of a lane a dead letter now. `lane` is a place as `describe` shows it. */
-  skip(key: ConsumerKey, lane: Pick<ConsumerLane, "topic" | "partition" | "offset">): Promise<void>;
+  /** Makes the first record of a lane a dead letter now. The topic of a redriven one is `deadTopic`. */
+  skip(key: ConsumerKey, lane: TopicPartition & { readonly offset: number }): Promise<void>;
 }
 
-export interface ConsumerControl extends WorkControl {
+/** The stored groups of consumers, for the coordinator of Kafka's groups and for operators. */
+export interface ConsumerControl {
   /** Undefined unless this server leads and has read the stored groups. */
   readonly table: ConsumerTable | undefined;
-  /** Waits until this server has read the stored groups. Rejects with `NOT_LEADER`. */
+  /** Why this leader cannot read the stored groups until they are repaired or deleted, if that is so. */
+  readonly damage?: ProglogError | undefined;
+  /** Waits until this server has read the stored groups. Rejects with `NOT_LEADER`, or like `damage`. */
   loaded(signal?: AbortSignal): Promise<ConsumerTable>;
 }

@@ -18,7 +18,6 @@
  * and the implementation of the topics (`replica`).
  */
 export type { CallAccess, Caller, GroupClaims } from "./access/call-access.ts";
-export { permissionsOf } from "./access/client-permissions.ts";
 export { Gate } from "./access/gate.ts";
 export {
   type KafkaApiName,
@@ -29,7 +28,6 @@ export {
 } from "./access/permissions.ts";
 export { appendRecord, appendRecords, type RecordAppend } from "./append-record.ts";
 export type { BackupControl } from "./backup-control.ts";
-export type { ClusterControl } from "./cluster-control.ts";
 export {
   awaitFreshness,
   checkOffsets,
@@ -42,8 +40,6 @@ export type {
   ConsumerControl,
   ConsumerDescription,
   ConsumerKey,
-  ConsumerLane,
-  ConsumerPartition,
   ConsumerReset,
   ConsumerSummary,
   ConsumerTable,
@@ -52,11 +48,12 @@ export type {
 } from "./consumer-control.ts";
 export { type ExternalPort, serversFrom } from "./external-port.ts";
 export { failureOf, refusalOf } from "./failures.ts";
-export type { GroupControl } from "./group-control.ts";
-export { Linked, LinkedList } from "./linked-list.ts";
-export { describeTopic, listTopics, listTotals } from "./list-topics.ts";
+export { type LeaderSession, LeaderState, type Recovery, scanTopic } from "./leader-state.ts";
+export { Linked, LinkedList, LinkedTurns } from "./linked-list.ts";
+export { describeTopic, listTopics } from "./list-topics.ts";
 export { AnswerPlace, AnswerRoom } from "./memory/answer-room.ts";
 export { type Account, headersCost, Holding, Meter, processMeter } from "./memory/meter.ts";
+export { callMethod, type ClusterControl, type Handlers, type MethodHost } from "./methods.ts";
 export { firstAtTime, newestRecord, type TimedOffset } from "./offsets-by-time.ts";
 export { searchRecords } from "./search/search.ts";
 export { BATCHES, type RecordFormat, type TailFormat } from "./tails/page.ts";
@@ -77,6 +74,7 @@ export {
   type ListedTopic,
   offsetsOf,
   offsetsSince,
+  isOutdated,
   type PartitionReader,
   type Topics,
 } from "./topics.ts";
@@ -87,5 +85,7 @@ export {
   inPartition,
   partitionCountFor,
   partitionerOf,
+  partitionsFrom,
+  topicDeleted,
 } from "./whole-topic.ts";
 export { isPoll, WorkCalls } from "./work-calls.ts";

@@ -86,8 +86,8 @@ export const timeSpansMax = 500_000;
 export const timeSearchesWaitingPerSubjectMax = 10_000;
 /** The time for the searches of one ListOffsets request. Kafka's clients wait for 30 s by default. */
 export const kafkaSearchMs = 20_000;
-/** One read of the stored groups. */
-export const kafkaSearchStepBytes: number = 256 * KiB;
+/** One read of the stored groups or consumers. */
+export const stateReadBytes: number = 256 * KiB;
 /** Records that a search looks at in one turn of the event loop. */
 export const searchRecordsPerTurn = 20_000;
 

@@ -1,3 +1,5 @@
+import { Turns } from "../base/index.ts";
+
 /**
  * A member of at most one list at a time. Tens of thousands of waiting streams move between lists
  * with every commit, and leave at any position. The links are in the members, so that this needs
@@ -73,5 +75,32 @@ export class LinkedList<T extends Linked> extends Linked {
   /** Moves all members of another list to the end of this one, in O(1). */
   takeAll(other: LinkedList<T>): void {
     other.spliceBefore(this);
+  }
+}
+
+/** The same queue, in which subjects take turns. */
+export class LinkedTurns<T extends Linked> {
+  /** One list for each subject. Members leave at any time, so it can be empty. */
+  readonly #lists = new Turns<LinkedList<T>>();
+
+  /** The list to which the members of a subject are added. Do not keep it. */
+  of(subject: string): LinkedList<T> {
+    let list = this.#lists.lastOf(subject);
+    if (list === undefined) this.#lists.push(subject, (list = new LinkedList()));
+    return list;
+  }
+
+  peek(): T | undefined {
+    const lists = this.#lists;
+    while (lists.peek()?.empty === true) lists.shift(0);
+    return lists.peek()?.next as T | undefined;
+  }
+
+  /** Removes the next member, and ends the turn of its subject. */
+  shift(): T | undefined {
+    const first = this.peek();
+    first?.unlink();
+    this.#lists.charge(1);
+    return first;
   }
 }

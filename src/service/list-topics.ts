@@ -5,6 +5,7 @@ import {
   DEFAULT_TOPIC,
   DEFAULT_TOPIC_ID,
   describedSettings,
+  firstIndexWhere,
   hasCompactPolicy,
   isInternalTopic,
   ProglogError,
@@ -98,13 +99,7 @@ async function findPage(
 
 /** The first topic whose name passes a test that all later ones pass too; the length if there is none. */
 function firstIndex(sorted: readonly ListedTopic[], passes: (name: string) => boolean): number {
-  let low = 0;
-  for (let high = sorted.length; low < high;) {
-    const middle = (low + high) >>> 1;
-    if (passes((sorted[middle] as ListedTopic).name)) high = middle;
-    else low = middle + 1;
-  }
-  return low;
+  return firstIndexWhere(sorted.length, (at) => passes((sorted[at] as ListedTopic).name));
 }
 
 /** One topic of the list, with every change that was acknowledged before. Rejects with `UNKNOWN_LOG`. */
@@ -184,11 +179,13 @@ function describe(from: Topics, topic: ListedTopic, ids: TopicIds): TopicInfo {
       sizeBytes,
       lastRound,
     } = each;
+    const deferredUntilMs = state && from.deferredUntilMs?.({ topicId: topic.id, partition });
     const compaction = (state !== undefined || lastRound !== undefined) && {
       records: from.countRecords({ topicId: topic.id, partition }, lowest),
       waitingFrom: each.ownLowestOffset,
       waitingBytes: each.ownBytes,
       ...(lastRound && { lastRound }),
+      ...(deferredUntilMs !== undefined && { deferredUntilMs }),
     };
     return {
       lowest,

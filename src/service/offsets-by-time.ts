@@ -10,11 +10,14 @@ import {
   isCompressed,
   isGapBatch,
   isMarkerBatch,
+  limitError,
   ProglogError,
   readBatchHeader,
+  reported,
   Semaphore,
+  silentObserver,
 } from "../base/index.ts";
-import type { Isolation } from "../base/index.ts";
+import type { Isolation, Observer } from "../base/index.ts";
 import { cursorIn, inflateBatch, inflateSmallBatch, isUnreadable } from "../compression/index.ts";
 import * as limits from "./limits.ts";
 import { processMeter } from "./memory/meter.ts";
@@ -40,6 +43,8 @@ export interface TimeSearch {
    */
   readonly endMs: number;
   readonly signal?: AbortSignal | undefined;
+  /** Hears if a limit refuses the search. */
+  readonly observer?: Observer | undefined;
 }
 
 /** The memory of a step: one read, and one small batch after decompression. */
@@ -102,19 +107,23 @@ async function firstBefore(
     return next < end;
   };
   while (mustRead()) {
-    const found = await turns.run(search.subject, async () => {
-      // Other searches may have read these records during the wait.
-      if (!mustRead()) return undefined;
-      if (performance.now() > search.endMs) throw unfinished(log, next);
-      const step = new Step(next, end, timestampMs);
-      await withMemory(SEARCH_MEMORY_BYTES, () => step.run(log, search));
-      const { to, newestMs, bytes } = step;
-      if (to > next) budget.note(indexOf(log, search), next, { to, newestMs, bytes });
-      next = to;
-      // A read from memory does not pass through the event loop.
-      await nextTurn();
-      return step.found;
-    });
+    const found = await turns.run(
+      search.subject,
+      async () => {
+        // Other searches may have read these records during the wait.
+        if (!mustRead()) return undefined;
+        if (performance.now() > search.endMs) throw unfinished(log, next);
+        const step = new Step(next, end, timestampMs);
+        await processMeter().during(SEARCH_MEMORY_BYTES, () => step.run(log, search));
+        const { to, newestMs, bytes } = step;
+        if (to > next) budget.note(indexOf(log, search), next, { to, newestMs, bytes });
+        next = to;
+        // A read from memory does not pass through the event loop.
+        await nextTurn();
+        return step.found;
+      },
+      search.observer,
+    );
     if (found !== undefined) return found;
   }
   return undefined;
@@ -128,17 +137,6 @@ function unfinished({ topic, partition }: PartitionReader, at: number): ProglogE
     notAppended: true,
     details: { reached },
   });
-}
-
-/** The memory is returned in a moment in any case, so the meter has nothing to close. */
-async function withMemory<T>(bytes: number, work: () => Promise<T>): Promise<T> {
-  const account = processMeter().open(() => undefined);
-  try {
-    account.hold(bytes);
-    return await work();
-  } finally {
-    account.close();
-  }
 }
 
 /**
@@ -161,7 +159,8 @@ class Step {
     this.#wantedMs = wantedMs;
   }
 
-  async run(log: PartitionReader, { signal, isolation }: TimeSearch): Promise<void> {
+  async run(log: PartitionReader, search: TimeSearch): Promise<void> {
+    const { signal, isolation } = search;
     let batches: readonly Uint8Array[];
     try {
       batches = await log.read(this.#from, limits.timeSpanBytes, signal, isolation);
@@ -173,7 +172,7 @@ class Step {
     let reached = this.#from;
     for (const batch of batches) {
       this.bytes += batch.length;
-      if (isCompressed(batch)) await this.#visitCompressed(batch);
+      if (isCompressed(batch)) await this.#visitCompressed(batch, search);
       else if (!isMarkerBatch(batch)) await this.#visit(batch, undefined);
       if (this.found !== undefined) return;
       reached = Math.min(batchEndOffset(batch), this.#end);
@@ -185,11 +184,11 @@ class Step {
       this.bytes = Math.max(this.bytes, limits.timeSpanBytes);
   }
 
-  async #visitCompressed(batch: Uint8Array): Promise<void> {
+  async #visitCompressed(batch: Uint8Array, search: TimeSearch): Promise<void> {
     try {
-      const small = await inflateSmallBatch(batch);
+      const small = await inflateSmallBatch(batch, search.subject);
       if (small !== undefined) await this.#visit(batch, small.records);
-      else await largeTurns.run(() => this.#visitLarge(batch));
+      else await largeTurns.run(() => this.#visitLarge(batch, search), search.subject);
     } catch (error) {
       if (!isUnreadable(error)) throw error;
       this.bytes += limits.timeStepInflatedBytesMax;
@@ -201,15 +200,18 @@ class Step {
     }
   }
 
-  #visitLarge(batch: Uint8Array): Promise<void> {
-    const { bytesMax, free } = processMeter();
-    const shareBytes = Math.floor(limits.largeBatchMeterShare * bytesMax);
-    const bytes = Math.min(limits.readableBatchBytesMax, shareBytes);
-    if (free < bytes) {
+  #visitLarge(
+    batch: Uint8Array,
+    { subject, observer = silentObserver }: TimeSearch,
+  ): Promise<void> {
+    const meter = processMeter();
+    if (meter.free < meter.largeBatchBytes) {
       const message = "the server has no memory to search a large batch by time: try again";
-      throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
+      throw reported(observer, limitError("read_memory", message, { notAppended: true }), subject);
     }
-    return withMemory(bytes, async () => this.#visit(batch, (await inflateBatch(batch)).records));
+    return meter.during(meter.largeBatchBytes, async () =>
+      this.#visit(batch, (await inflateBatch(batch, undefined, subject)).records),
+    );
   }
 
   async #visit(batch: Uint8Array, inflated: Uint8Array | undefined): Promise<void> {

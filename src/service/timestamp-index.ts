@@ -3,6 +3,7 @@
  * and no record is inserted before it. So the largest timestamp that a search has seen in a range of
  * offsets stays an upper bound after retention, compaction and erasure, and nothing must be invalidated.
  */
+import { firstIndexWhere } from "../base/index.ts";
 import * as limits from "./limits.ts";
 
 /** The offsets from the end of the previous span on. */
@@ -84,13 +85,7 @@ export class TimestampIndex {
 
   /** The place of the span with an offset, or the number of spans. */
   #placeOf(offset: number): number {
-    let [low, high] = [0, this.#spans.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#spans[middle] as Span).to <= offset) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return firstIndexWhere(this.#spans.length, (at) => (this.#spans[at] as Span).to > offset);
   }
 }
 

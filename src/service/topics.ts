@@ -1,5 +1,5 @@
-import type { Offsets, RetentionSettings } from "../api/index.ts";
-import { withFields } from "../base/index.ts";
+import type { Offsets } from "../api/index.ts";
+import { batchBaseOffset, batchEndOffset, withFields } from "../base/index.ts";
 import type {
   AppendAnswer,
   AppendedBatch,
@@ -12,6 +12,7 @@ import type {
   ProglogError,
   ReclaimStatus,
   RecordInput,
+  RetentionSettings,
   ServersInfo,
   TargetedBatch,
   TopicPartition,
@@ -100,6 +101,15 @@ export interface Topics {
 
   /** Whether the leader is known, and any leader refuses appends with an outdated `partitionCount`. */
   readonly isPlacementAlwaysChecked?: boolean;
+
+  /**
+   * Whether this leader has accepted the deletion of a topic, or a change of its partitions, that `named` may
+   * not show yet. An append without an origin is decided after those that were accepted before it.
+   */
+  isChanging?(topic: string): boolean;
+
+  /** See `PartitionCompaction`. */
+  deferredUntilMs?(of: Pick<PartitionReader, "topicId" | "partition">): number | undefined;
 
   /** The retention of `default`, which has no settings; 0: no limit. */
   readonly retention: RetentionSettings;
@@ -194,11 +204,20 @@ export interface PartitionReader extends TopicPartition {
    */
   readonly erasures: number;
 
+  /** Use `isOutdated`. */
+  hasChanged?(erasures: number, from: number, to: number): boolean;
+
   /** Whether this or another server may have packed the records into other batches. */
   readonly isCompacted?: boolean;
 
   /** Whether a record was erased. In its batch, it looks like one that was appended without content. */
   isErased(offset: number): boolean;
+
+  /** The number of erased offsets from this one on. */
+  erasedFrom?(offset: number): number;
+
+  /** The index of the latest erasure in this partition, the same on all servers; undefined without one. */
+  readonly lastErasure?: number | undefined;
 }
 
 /** The lowest and the next offset, and the stable one if it is below the next. */
@@ -222,4 +241,21 @@ export async function offsetsSince(
   const atTimestamp = await log.offsetAtTime(timestampMs, signal);
   const next = atTimestamp === undefined ? end : log.highWatermark;
   return withFields(offsetsOf(log, next), { atTimestamp });
+}
+
+/**
+ * Whether batches must be read again, because their records may have been erased or compacted since
+ * `log.erasures` had this value. That number alone also changes with other records and topics. Without
+ * batches, each change of the partition counts.
+ */
+export function isOutdated(
+  log: PartitionReader,
+  erasures: number,
+  batches: readonly Uint8Array[],
+): boolean {
+  if (erasures === log.erasures) return false;
+  const [first, last] = [batches[0], batches.at(-1)];
+  const from = first === undefined ? 0 : batchBaseOffset(first);
+  const to = last === undefined ? Infinity : batchEndOffset(last);
+  return log.hasChanged?.(erasures, from, to) ?? true;
 }

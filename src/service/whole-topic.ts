@@ -28,19 +28,21 @@ export async function findPartitions(
 /** The partitions of the same topic as `known`, from `first` on. Throws `UNKNOWN_LOG` after its deletion. */
 export function partitionsFrom(
   topics: Topics,
-  { topic, topicId }: PartitionReader,
+  { topic, topicId }: Pick<PartitionReader, "topic" | "topicId">,
   first: number,
 ): PartitionReader[] {
   const count = topics.withId(topicId)?.partitionCount;
-  if (count === undefined) {
-    const message = `the topic "${topic}" was deleted`;
-    throw new ProglogError("UNKNOWN_LOG", message, { details: { topic } });
-  }
+  if (count === undefined) throw topicDeleted(topic);
   const partitions: PartitionReader[] = [];
   for (let partition = first; partition < count; partition++) {
     partitions.push(findPartition(topics, { topic, partition }));
   }
   return partitions;
+}
+
+export function topicDeleted(topic: string): ProglogError {
+  const message = `the topic "${topic}" was deleted`;
+  return new ProglogError("UNKNOWN_LOG", message, { details: { topic } });
 }
 
 /** Adds the partition to an error that names offsets. */

@@ -1,7 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { ProglogError } from "../base/index.ts";
-import type { WorkRequest, WorkResponse } from "../base/index.ts";
+import { ProglogError, silentObserver } from "../base/index.ts";
+import type { Observer, WorkRequest, WorkResponse } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import { AnswerRoom } from "./memory/answer-room.ts";
 import { Holding, Meter } from "./memory/meter.ts";
@@ -79,7 +79,10 @@ test("polls that are all answered at once stay within the memory, and no connect
   const response = leased(MiB);
   let nowMs = 0;
   const work = { work: () => Promise.resolve(response) };
-  const calls = new WorkCalls({ work, meter, clock: { monotonic: () => nowMs } });
+  const reports = new Set<string>();
+  const log: Observer["log"] = (_level, event, { limit } = {}) => reports.add(`${event} ${limit}`);
+  const observer = { ...silentObserver, log };
+  const calls = new WorkCalls({ work, meter, observer, clock: { monotonic: () => nowMs } });
   const poll = (): Promise<string> => {
     const account = meter.open(() => assert.fail("a connection was closed"));
     const holding = new Holding(account, 100);
@@ -92,6 +95,7 @@ test("polls that are all answered at once stay within the memory, and no connect
   };
   const outcomes = await Promise.all(Array.from({ length: 100 }, poll));
   assert.deepEqual([...new Set(outcomes)].sort(), ["RESOURCE_EXHAUSTED", "answered"]);
+  assert.deepEqual([...reports], ["limit.reached read_memory"]);
   assert.equal(meter.free, 2 * MiB);
   nowMs += limits.workAnswerPatienceMs;
   assert.equal(await poll(), "answered", "memory that others hold does not stop workers for ever");

@@ -1,7 +1,21 @@
 /** What gRPC and HTTP do around the call of a worker: permissions, the end of a wait, and memory. */
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ProglogError, systemClock } from "../base/index.ts";
-import type { Clock, WorkRefusal, WorkRequest, WorkResponse, WorkResult } from "../base/index.ts";
+import {
+  limitError,
+  onAbort,
+  ProglogError,
+  reported,
+  silentObserver,
+  systemClock,
+} from "../base/index.ts";
+import type {
+  Clock,
+  Observer,
+  WorkRefusal,
+  WorkRequest,
+  WorkResponse,
+  WorkResult,
+} from "../base/index.ts";
 import type { CallAccess } from "./access/call-access.ts";
 import type { Gate } from "./access/gate.ts";
 import { OPERATIONS } from "./access/permissions.ts";
@@ -19,6 +33,7 @@ export interface WorkCallsOptions {
   /** Counts the leased records as read. */
   readonly tails?: Pick<Tails, "onRead"> | undefined;
   readonly gate?: Gate | undefined;
+  readonly observer?: Observer | undefined;
   readonly meter?: Meter | undefined;
   readonly clock?: Pick<Clock, "monotonic"> | undefined;
 }
@@ -48,6 +63,7 @@ export class WorkCalls {
   readonly #control: WorkControl | undefined;
   readonly #tails: WorkCallsOptions["tails"];
   readonly #gate: Gate | undefined;
+  readonly #observer: Observer;
   readonly #meter: Meter;
   readonly #clock: Pick<Clock, "monotonic">;
   readonly #polls = new Set<AbortController>();
@@ -58,12 +74,14 @@ export class WorkCalls {
     work,
     tails,
     gate,
+    observer = silentObserver,
     meter = processMeter(),
     clock = systemClock,
   }: WorkCallsOptions) {
     this.#control = work;
     this.#tails = tails;
     this.#gate = gate;
+    this.#observer = observer;
     this.#meter = meter;
     this.#clock = clock;
   }
@@ -112,8 +130,7 @@ export class WorkCalls {
     const client = signal();
     client.throwIfAborted();
     const poll = new AbortController();
-    const leave = (): void => poll.abort(client.reason);
-    client.addEventListener("abort", leave);
+    const unsubscribe = onAbort(client, () => poll.abort(client.reason));
     const unwatch = access && this.#gate?.watch(access, (error) => poll.abort(error));
     this.#polls.add(poll);
     try {
@@ -126,7 +143,7 @@ export class WorkCalls {
     } finally {
       this.#polls.delete(poll);
       unwatch?.();
-      client.removeEventListener("abort", leave);
+      unsubscribe();
     }
   }
 
@@ -142,7 +159,7 @@ export class WorkCalls {
     };
     const bytes = recordBytesOf(response);
     if (room === undefined || bytes <= limits.answersBytesMin) return make();
-    this.#checkMemory(bytes);
+    this.#checkMemory(bytes, access?.caller.subject);
     // The records are in memory while the answer waits for its turn.
     holding?.hold(bytes);
     return room.run(signal, () => {
@@ -155,12 +172,12 @@ export class WorkCalls {
    * One append can answer thousands of polls, and the meter would close the connections of workers that do read.
    * Now and then an answer passes in any case, so that the meter closes those that hold the memory.
    */
-  #checkMemory(bytes: number): void {
+  #checkMemory(bytes: number, subject: string | undefined): void {
     const nowMs = this.#clock.monotonic();
     const isOverdue = nowMs - this.#largeAnswerAtMs >= limits.workAnswerPatienceMs;
     if (2 * bytes > this.#meter.free && !isOverdue) {
       const message = "the server has not enough memory for the leased records: repeat the call";
-      throw new ProglogError("RESOURCE_EXHAUSTED", message);
+      throw reported(this.#observer, limitError("read_memory", message), subject);
     }
     this.#largeAnswerAtMs = nowMs;
   }

@@ -104,9 +104,15 @@ export const DEFINITIONS: readonly Definition[] = [
     "Used part of a shared table, from 0 to 1. For groups: of the largest subject's share.",
     ["table"],
   ),
+  counter("limit_reached_total", "What a limit that clients share has rejected or dropped.", [
+    "limit",
+  ]),
   gauge("archive_interval_seconds", "The setting archive-interval, on servers with an archive."),
   gauge("archive_lag_seconds", "On the leader: age of the oldest entry that is not archived."),
   gauge("archive_index", "On the leader: the last entry in the archive."),
+  gauge("archive_damaged_objects", "On the leader: objects that are missing or damaged."),
+  gauge("archive_failing", "1 while the last attempt of this task has failed.", ["task"]),
+  counter("archive_repairs_total", "Repairs of the archive from this server's log."),
   counter("archive_uploads_total", "Objects that were uploaded to the archive.", ["object"]),
   counter("archive_uploaded_bytes_total", "Bytes of these objects.", ["object"]),
   counter("archive_failures_total", "Failed attempts to read or write the archive.", ["task"]),
@@ -139,6 +145,7 @@ export const DEFINITIONS: readonly Definition[] = [
     "On the leader: the longest time since an unfinished record was first leased.",
     GROUP,
   ),
+  gauge("consumer_state_damaged", "On the leader: 1 while the state of consumers cannot be read."),
   counter("consumer_records_total", "On the leader: records of consumers, by outcome.", [
     "outcome",
   ]),
@@ -148,6 +155,10 @@ export const DEFINITIONS: readonly Definition[] = [
   gauge(
     "compaction_oldest_due_seconds",
     "On the leader: how long the oldest due round has waited.",
+  ),
+  gauge(
+    "compaction_deferred_topics",
+    "On the leader: topics whose allowance keeps them behind max.compaction.lag.ms.",
   ),
   counter("compaction_rounds_total", "On the leader: rounds, by outcome.", ["outcome"]),
   counter("compaction_removed_records_total", "On the leader: records that rounds have removed."),

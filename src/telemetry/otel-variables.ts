@@ -1,4 +1,4 @@
-import { ProglogError } from "../base/index.ts";
+import { misconfigured, type ProglogError } from "../base/index.ts";
 import * as limits from "./limits.ts";
 
 /** The default share of traced calls, for callers without a sampling decision. */
@@ -71,8 +71,7 @@ export function otlpTimeoutMs(env: Readonly<Record<string, string | undefined>>)
 }
 
 function unsupported(variable: string, value: string, expected: string): ProglogError {
-  const message = `${variable}: ${JSON.stringify(value)} is not supported: use ${expected}`;
-  return new ProglogError("CONFIGURATION", message);
+  return misconfigured(`${variable}: ${JSON.stringify(value)} is not supported: use ${expected}`);
 }
 
 /** `team=storage,zone=a`, with values in percent encoding. */

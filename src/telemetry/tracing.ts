@@ -4,6 +4,7 @@ import type { Span as OtelSpan, Tracer as OtelTracer } from "@opentelemetry/api"
 import type { Resource } from "@opentelemetry/resources";
 import type * as Sdk from "@opentelemetry/sdk-trace";
 import type { SpanExporter } from "@opentelemetry/sdk-trace";
+import { systemClock, within } from "../base/index.ts";
 import type { CallFacts, CallKind, Fields, Span } from "../base/index.ts";
 import * as limits from "./limits.ts";
 import { plainText } from "./redact.ts";
@@ -74,11 +75,9 @@ export class Tracing {
 
   /** Sends the remaining spans, with a time limit. */
   async close(): Promise<void> {
-    const patience = new Promise<void>((resolve) => {
-      setTimeout(resolve, limits.telemetryFlushTimeoutMs).unref();
-    });
     // An unreachable collector must not delay or fail the shutdown.
-    await Promise.race([this.#provider.shutdown().catch(() => undefined), patience]);
+    const sent = this.#provider.shutdown().catch(() => undefined);
+    await within(systemClock, limits.telemetryFlushTimeoutMs, sent);
   }
 }
 

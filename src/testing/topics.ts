@@ -3,6 +3,7 @@ import {
   checkNotInternal,
   checkPartitionCount,
   checkTopicName,
+  invalid,
   ProglogError,
   type TopicSettings,
   unknownOptions,
@@ -22,10 +23,6 @@ const FIELDS: Readonly<Record<keyof TestTopic, true>> = {
   partitions: true,
   settings: true,
 };
-
-function invalid(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message);
-}
 
 /** Checks the option `topics`, which may come from JavaScript. */
 export function checkTopics(given: unknown): TestTopic[] {

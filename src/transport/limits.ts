@@ -79,7 +79,7 @@ export const peerCopyBytesMax: number = 4 * KiB;
 /** The interval of pings, and the number of missing answers after which a connection is closed. */
 export const peerPingIntervalMs = 1_000;
 export const peerPingsMissedMax = 5;
-/** Pending calls to other servers, and running calls from one server. */
+/** Pending calls to other servers, and running calls of one method from one server. */
 export const peerCallsMax = 1_024;
 export const peerCallsServedMax = 64;
 /**

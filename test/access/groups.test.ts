@@ -5,6 +5,7 @@ import * as api from "../../src/api/index.ts";
 import { GROUPS_TOPIC } from "../../src/base/index.ts";
 import { subscription } from "../../src/groups/testing/lab.ts";
 import * as kafka from "../../src/kafka/messages/index.ts";
+import { offsetOf, RawProducer } from "../kafka/raw-producer.ts";
 import { until } from "../support/cluster.ts";
 import { DENY_MODEL, startGuarded } from "../support/guarded-cluster.ts";
 import type { GuardedClient } from "../support/guarded-cluster.ts";
@@ -285,4 +286,43 @@ test("a group keeps its owner when another server leads", async (t) => {
   await until(async () => (await listed(bob)).includes("workers"), "the groups are not read");
   assert.equal((await carol.kafka.ask(kafka.HEARTBEAT, 2, worker)).errorCode, GROUP_DENIED);
   assert.equal((await bob.kafka.ask(kafka.HEARTBEAT, 2, worker)).errorCode, 0);
+});
+
+test("pending offsets claim their group until their transaction ends, under any leader", async (t) => {
+  const { as, cluster } = await startGuarded(t, POLICY, { model: DENY_MODEL, servers: 2 });
+  const root = await as("root");
+  for (const name of ["news", "salaries"]) {
+    await root.control("CreateTopic", { name, partitions: 1, settings: {} });
+  }
+  const first = await as("alice");
+  const producers: RawProducer[] = [];
+  for (const group of ["committed", "aborted", "fenced"]) {
+    producers.push(await RawProducer.start(first.kafka, group, "news"));
+    assert.equal(await producers.at(-1)?.sendOffset(group, 1), 0);
+  }
+  const isRefused = async (client: GuardedClient, group: string): Promise<void> => {
+    const codes = [
+      (await join(client, group, ["salaries"])).errorCode,
+      (await join(client, group, [], { protocolType: "connect" })).errorCode,
+      await commit(client, group, "salaries"),
+    ];
+    assert.deepEqual(codes, [GROUP_DENIED, GROUP_DENIED, GROUP_DENIED], group);
+  };
+  await isRefused(await as("bob"), "committed");
+  assert.equal(await commit(first, "committed", "news"), 0, "its own team may use the group");
+  assert.equal((await first.http("POST /v1/groups/delete", { group: "committed" })).status, 200);
+
+  const former = await cluster.untilLed();
+  assert.equal((await root.control("TransferLeadership", { to: "" })).status, 0);
+  await until(async () => (await cluster.untilLed()) !== former, "another server leads");
+  const [alice, bob] = [await as("alice"), await as("bob")];
+  await until(async () => (await commit(bob, "other", "salaries")) === 0, "it has the groups");
+  for (const group of ["committed", "aborted", "fenced"]) await isRefused(bob, group);
+
+  const [committed, aborted, fenced] = producers.map((each) => each.on(alice.kafka));
+  const ends = [await committed?.end("commit"), await aborted?.end("abort"), await fenced?.init()];
+  assert.deepEqual(ends, [0, 0, 0]);
+  await isRefused(bob, "committed");
+  assert.equal(await offsetOf(alice.kafka, "committed", true, "news"), 1);
+  for (const group of ["aborted", "fenced"]) assert.equal(await commit(bob, group, "salaries"), 0);
 });

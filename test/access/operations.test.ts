@@ -10,6 +10,7 @@ import { ROUTES } from "../../src/http/routes.ts";
 import type { Api } from "../../src/kafka/api.ts";
 import * as kafka from "../../src/kafka/messages/index.ts";
 import { HANDLERS } from "../../src/kafka/requests/index.ts";
+import type { ControlMethodName } from "../../src/methods/index.ts";
 import { OPERATIONS } from "../../src/service/access/permissions.ts";
 import type { Operation } from "../../src/service/access/permissions.ts";
 import { startGuarded } from "../support/guarded-cluster.ts";
@@ -48,7 +49,7 @@ function log(name: api.LogMethodName, request: Buffer, shows = ""): Attempt {
   };
 }
 
-function control(name: api.ControlMethodName, request: object = {}, shows = ""): Attempt {
+function control(name: ControlMethodName, request: object = {}, shows = ""): Attempt {
   return {
     name,
     isAllowed: async (client) => {
@@ -154,6 +155,13 @@ const ROWS: Record<
     attempts: [
       http("GET /healthz"),
       http("GET /v1/permissions"),
+      {
+        name: "GetPermissions",
+        isAllowed: async (client) => {
+          const { text } = await client.control("GetPermissions");
+          return CLIENTS.some((name) => text.includes(name));
+        },
+      },
       http("GET /readyz"),
       asking(kafka.API_VERSIONS, 0, {}),
       asking(kafka.SASL_HANDSHAKE, 1, { mechanism: "PLAIN" }),
@@ -178,6 +186,7 @@ const ROWS: Record<
       http("GET /v1/servers"),
       http("GET /v1/topics"),
       http("GET /v1/topics/totals"),
+      control("GetTopicTotals"),
       http("GET /openapi.json"),
       listing("cluster", "describe"),
       asking(kafka.DESCRIBE_CONFIGS, 4, { resources: [{ ...resource, resourceType: 32 }] }),
@@ -272,6 +281,7 @@ const ROWS: Record<
       http("GET /v1/offsets?topic=orders&partition=all"),
       http("GET /v1/topics/describe?topic=orders"),
       http("GET /v1/topics", undefined, "orders"),
+      control("GetTopicTotals", {}, "orders"),
       asking(kafka.METADATA, 1, { topics: null }, "orders"),
       asking(kafka.METADATA, 1, { topics: [{ name: "orders" }] }),
       askingById(kafka.METADATA, 13, (topicId) => ({ topics: [{ topicId, name: "" }] })),
@@ -296,7 +306,11 @@ const ROWS: Record<
       http("POST /v1/topics/change?topic=orders", {}),
       control("SetRetention", { ...orders, retentionMs: 0 }),
       control("DeleteBefore", { ...orders, offset: 0 }),
+      control("TruncateTopic", { name: "orders" }),
+      http("POST /v1/topics/truncate?topic=orders"),
       control("EraseRecords", { ...orders, from: 1_000 }),
+      control("EraseKey", { ...orders, key: "absent" }),
+      http("POST /v1/topics/erase?topic=orders", { key: "absent" }),
       asking(kafka.CREATE_TOPICS, 4, {
         topics: [{ name: "orders", numPartitions: 1, replicationFactor: 1 }],
       }),
@@ -385,6 +399,7 @@ const ROWS: Record<
       http("GET /metrics"),
       http("GET /metrics?topic=orders"),
       http("GET /v1/status"),
+      control("GetServerStatus", {}, "proglog"),
       http("GET /v1/transactions"),
       control("ListTransactions", { inTopic: "orders", limit: 0 }),
     ],

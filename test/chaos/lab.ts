@@ -138,8 +138,8 @@ export class Lab {
   }
 
   /** An operator of the cluster. `log`: the topic of `DeleteBefore` and `SetRetention`. */
-  operator(log?: string): ClusterClient {
-    return new ClusterClient(this.addresses.join(","), { log, timeoutMs: OPERATOR_TIMEOUT_MS });
+  operator(log?: string, timeoutMs: number = OPERATOR_TIMEOUT_MS): ClusterClient {
+    return new ClusterClient(this.addresses.join(","), { log, timeoutMs });
   }
 
   start(at: number): void {

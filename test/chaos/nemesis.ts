@@ -6,17 +6,17 @@ import { MEMBER_FAULTS } from "./faults/members.ts";
 import { NETWORK_FAULTS } from "./faults/network.ts";
 import { PROCESS_FAULTS } from "./faults/process.ts";
 import { REPAIRS, upgradeFault } from "./faults/repairs.ts";
-import { LANES, Stage } from "./faults/stage.ts";
-import type { Fault, FaultEvent, Lane, StageDeps } from "./faults/stage.ts";
+import { TRACKS, Stage } from "./faults/stage.ts";
+import type { Fault, FaultEvent, Track, StageDeps } from "./faults/stage.ts";
 import { waitUnless } from "./wait.ts";
 
-/** The time between two faults of a lane. */
+/** The time between two faults of a track. */
 const GAP_MS_MIN = 300;
 const GAP_MS_MAX = 3_000;
 /**
  * A server whose disk was deleted rejoins after ten seconds under one leader. Of three servers,
  * only two are left until then, and with constant faults no leader lasts that long. So the other
- * lanes pause if a repair takes long, but not without limit.
+ * tracks pause if a repair takes long, but not without limit.
  */
 const HEALING_MS_FROM = 15_000;
 const HEALING_MS_TO = 45_000;
@@ -43,7 +43,7 @@ export interface NemesisOptions extends Omit<StageDeps, "random"> {
 
 /**
  * Causes faults in an order that depends on the seed, until the end of the run. _Storms_, in which the
- * lanes overlap, alternate with _calm periods_, which have one repair and nothing else.
+ * tracks overlap, alternate with _calm periods_, which have one repair and nothing else.
  */
 export class Nemesis {
   readonly events: FaultEvent[] = [];
@@ -77,7 +77,7 @@ export class Nemesis {
   /** How often each repair was made. A run needs all of them, and a finished upgrade. */
   get needed(): Record<string, number> {
     const repairs = this.possible
-      .filter(({ lane }) => lane === "repair")
+      .filter(({ track }) => track === "repair")
       .map(
         ({ kind }) =>
           [`repairs "${kind}"`, this.events.filter((each) => each.kind === kind).length] as const,
@@ -91,24 +91,28 @@ export class Nemesis {
   /** Resolves when the last fault has ended. */
   async run(): Promise<void> {
     await Promise.all(
-      LANES.map((lane, n) => this.#runLane(lane, seededRandom(laneSeed(this.#options.seed, n)))),
+      TRACKS.map((track, n) =>
+        this.#runTrack(track, seededRandom(trackSeed(this.#options.seed, n))),
+      ),
     );
   }
 
-  /** Causes all faults of a lane in random order, repeatedly. */
-  async #runLane(lane: Lane, random: Random): Promise<void> {
-    const deck = this.possible.filter((fault) => fault.lane === lane);
+  /** Causes all faults of a track in random order, repeatedly. */
+  async #runTrack(track: Track, random: Random): Promise<void> {
+    const deck = this.possible.filter((fault) => fault.track === track);
     while (deck.length > 0 && !this.#options.signal.aborted) {
       for (const fault of shuffled(deck, random)) {
         const stage = new Stage({ ...this.#options, random });
-        await (lane === "repair" ? this.#playAlone(fault, stage) : this.#playInStorm(fault, stage));
+        await (track === "repair"
+          ? this.#playAlone(fault, stage)
+          : this.#playInStorm(fault, stage));
       }
     }
   }
 
   async #playInStorm(fault: Fault, stage: Stage): Promise<void> {
     await stage.hold(GAP_MS_MIN, GAP_MS_MAX);
-    if (fault.lane !== "disk") await this.#letHeal(stage);
+    if (fault.track !== "disk") await this.#letHeal(stage);
     await stage.until(() => !this.#isStormOver, Infinity);
     this.#playing++;
     await this.#play(fault, stage);
@@ -119,7 +123,7 @@ export class Nemesis {
   async #playAlone(fault: Fault, stage: Stage): Promise<void> {
     const { lab, waits, histories, runMs } = this.#options;
     const { journal } = histories;
-    const hasStorms = this.possible.some(({ lane }) => lane !== "repair");
+    const hasStorms = this.possible.some(({ track }) => track !== "repair");
     const gapMs = Math.min(runMs * STORM_SHARE, hasStorms ? STORM_MS_MAX : QUIET_MS_MAX);
     await waitUnless(gapMs, stage.signal);
     await stage.until(() => lab.isUpgraded, Infinity);
@@ -151,10 +155,10 @@ export class Nemesis {
     await stage.until(() => this.#atlas.healingMs < healingMs, HEALING_MS_TO - healingMs);
   }
 
-  async #play({ kind, lane, run }: Fault, stage: Stage): Promise<void> {
+  async #play({ kind, track, run }: Fault, stage: Stage): Promise<void> {
     if (stage.isOver) return;
     const beganMs = this.#options.histories.journal.nowMs;
-    const event: FaultEvent = { kind, lane, target: "", beganMs, endedMs: undefined };
+    const event: FaultEvent = { kind, track, target: "", beganMs, endedMs: undefined };
     const happened = await run(stage);
     if (!happened) return;
     event.target = stage.target;
@@ -164,8 +168,8 @@ export class Nemesis {
   }
 }
 
-function laneSeed(seed: number, lane: number): number {
-  return seed * LANES.length + lane;
+function trackSeed(seed: number, track: number): number {
+  return seed * TRACKS.length + track;
 }
 
 function shuffled<T>(items: readonly T[], random: Random): T[] {

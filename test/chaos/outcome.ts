@@ -97,7 +97,7 @@ export function figuresOf(histories: Histories, measured: Measured): Figures {
   const { journal, all, default: main, recreated, compacted } = histories;
   const latenciesMs = journal.seconds.flatMap((second) => second.latenciesMs);
   const repairsMs = events
-    .filter(({ lane }) => lane === "repair")
+    .filter(({ track }) => track === "repair")
     .map(({ beganMs, endedMs = beganMs }) => endedMs - beganMs);
   const { idempotent, plain, conditional, atomic } = journal.tally;
   return {

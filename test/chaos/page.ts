@@ -114,14 +114,14 @@ function drawTiles({ figures, counts }: Outcome): string {
 function drawFaults({ events, missing }: Outcome): string {
   const rows = events
     .toSorted((a, b) => a.beganMs - b.beganMs)
-    .map(({ kind, lane, target, beganMs, endedMs }) => {
-      const words = [clock(beganMs), clock(endedMs ?? beganMs), lane, kind, target];
+    .map(({ kind, track, target, beganMs, endedMs }) => {
+      const words = [clock(beganMs), clock(endedMs ?? beganMs), track, kind, target];
       return `<tr>${words.map((word) => `<td>${escapeText(word)}</td>`).join("")}</tr>`;
     });
   const lacking = Object.entries(missing).map(
     ([kind, what]) =>
       `<p class="bad">${escapeText(kind)} was not possible: ${escapeText(what)} is missing.</p>`,
   );
-  const head = "<tr><th>from</th><th>to</th><th>lane</th><th>kind</th><th>affected</th></tr>";
+  const head = "<tr><th>from</th><th>to</th><th>track</th><th>kind</th><th>affected</th></tr>";
   return `${lacking.join("")}<table>${head}${rows.join("")}</table>`;
 }

@@ -1,4 +1,4 @@
-import { LANES } from "./faults/stage.ts";
+import { TRACKS } from "./faults/stage.ts";
 import type { FaultEvent } from "./faults/stage.ts";
 import type { Outcome, SecondRow } from "./outcome.ts";
 
@@ -54,8 +54,8 @@ export function drawTimeline(outcome: Outcome): string {
   add(120, drawThroughput(columns, scale));
   add(110, drawLatency(columns, scale));
   add(BAR, drawLeaders(outcome, scale));
-  for (const lane of LANES) {
-    const { height, drawn } = drawLane(lane, outcome.events, scale);
+  for (const track of TRACKS) {
+    const { height, drawn } = drawTrack(track, outcome.events, scale);
     add(height, drawn);
   }
   const axis = drawAxis(scale, plotTop, top - GAP + 6);
@@ -168,17 +168,17 @@ function drawLeaders({ leaderships }: Outcome, { x, endMs }: Scale): string {
   return `${label("Leader", 13)}${bars.join("")}`;
 }
 
-/** Faults of a lane are sequential: one row of bars, with their names below if there is space. */
-function drawLane(
-  lane: string,
+/** Faults of a track are sequential: one row of bars, with their names below if there is space. */
+function drawTrack(
+  track: string,
   events: readonly FaultEvent[],
   { x, endMs }: Scale,
 ): { readonly height: number; readonly drawn: string } {
-  const colour = KIND_COLOURS[lane] ?? "#555";
+  const colour = KIND_COLOURS[track] ?? "#555";
   const rowEnds: number[] = [];
   const names: string[] = [];
   const bars = events
-    .filter((event) => event.lane === lane)
+    .filter((event) => event.track === track)
     .map(({ kind, target, beganMs, endedMs }) => {
       const left = x(beganMs);
       const width = Math.max(2, x(endedMs ?? endMs) - left);
@@ -197,7 +197,7 @@ function drawLane(
         `width="${round(width)}" height="${BAR}" fill="${colour}" fill-opacity="0.85"/></g>`
       );
     });
-  const title = `${lane.slice(0, 1).toUpperCase()}${lane.slice(1)}`;
+  const title = `${track.slice(0, 1).toUpperCase()}${track.slice(1)}`;
   const height = BAR + rowEnds.length * 12;
   return { height, drawn: `${label(title, 13)}${bars.join("")}${names.join("")}` };
 }

@@ -85,7 +85,7 @@ test("keys are placed again, once and in order", async (t) => {
   assert.ok(follower);
   await using admin = connect(leader.rpcAddress);
   // The clients of the follower do not learn of the leader, as behind a load balancer.
-  // eslint-disable-next-line @typescript-eslint/unbound-method
+  // oxlint-disable-next-line typescript/unbound-method
   const { servers } = ClusterLog.prototype;
   t.mock.method(ClusterLog.prototype, "servers", function (this: ClusterLog) {
     const info = servers.call(this);

@@ -11,7 +11,7 @@ import { assertPlaced, keyed, placeOf } from "./placed-keys.ts";
 
 /** The next stream of a producer loses its answers. It calls `then` for each, and ends after `count` of them. */
 function loseAnswers(t: TestContext, count: number, then: (lost: number) => Promise<void>): void {
-  // eslint-disable-next-line @typescript-eslint/unbound-method
+  // oxlint-disable-next-line typescript/unbound-method
   const { duplex } = Connection.prototype;
   const mocked = t.mock.method(Connection.prototype, "duplex");
   mocked.mock.mockImplementationOnce(function (this: Connection, method) {

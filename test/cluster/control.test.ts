@@ -159,11 +159,7 @@ describe("a cluster and its operator", () => {
       const gone = present.find((agent) => (agent === leader) === leads) ?? assert.fail();
       const before = removed.length;
       const other = present.find((agent) => agent !== gone) ?? assert.fail();
-      const remove = () => cluster(other, "remove", gone.membership.name);
-      let outcome = await remove();
-      // A transfer ends after one election timeout, which a busy machine can exceed.
-      for (let left = 10; left > 0 && outcome.stderr.includes("take over in time"); left--)
-        outcome = await remove();
+      const outcome = await cluster(other, "remove", gone.membership.name);
       assert.equal(outcome.code, 0, outcome.stderr);
       await until(() => removed.length > before, "it was not notified of its removal");
     }

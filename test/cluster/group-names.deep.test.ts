@@ -54,11 +54,7 @@ test("each name has one kind, before and after changes of the leader", async (t)
   for (const round of [1, 2, 3]) {
     const former = leader;
     const next = servers.agents.find((agent) => agent !== former) ?? assert.fail();
-    // The clients keep this process so busy that a transfer can exceed its time limit.
-    const moved = until(async () => {
-      await cluster.ask("TransferLeadership", { to: next.membership.name }).catch(() => undefined);
-      return next.replica.isLeading;
-    }, "the leadership did not move");
+    const moved = cluster.ask("TransferLeadership", { to: next.membership.name });
     const names = [...kinds.keys(), ...Array.from({ length: NAMES }, (_, at) => `g${round}-${at}`)];
     const contest = async (name: string): Promise<void> => {
       const [kafka, consumer] = await Promise.all([

@@ -55,7 +55,8 @@ class Subject implements AsyncDisposable {
   async start(): Promise<this> {
     const topics =
       this.topic === "default" ? [] : [{ name: this.topic, settings: COMPACT_AT_ONCE }];
-    const settings = { compactionInterval: 3_600_000 };
+    // With the default limit, a round that copies much for few appends is deferred for minutes.
+    const settings = { compactionInterval: 3_600_000, compactionExtraBytesPerHour: 0 };
     this.server = await startTestServer({ dataDir: this.#dataDir, topics, settings });
     this.kafka = await KafkaClient.open(this.server.kafka);
     return this;

@@ -16,7 +16,7 @@ import {
   OFFSET_FETCH,
   PRODUCE,
 } from "../../src/kafka/messages/index.ts";
-import { Lease } from "../../src/kafka/memory-pool.ts";
+import { Allocation } from "../../src/kafka/memory-pool.ts";
 import type { Pool } from "../../src/kafka/memory-pool.ts";
 import { processRoom } from "../../src/kafka/request-memory.ts";
 import { startTestServer } from "../../src/testing/index.ts";
@@ -64,19 +64,23 @@ async function fetched(client: KafkaClient, request: object): Promise<number[] |
 
 /** Takes all of a pool, until the result is called or the test ends. */
 function fill(t: TestContext, pool: Pool): () => void {
-  const leases: Lease[] = [];
+  const allocations: Allocation[] = [];
   for (let bytes = room.meter.bytesMax; bytes >= 1; bytes = Math.floor(bytes / 2)) {
-    for (let lease = new Lease(); pool.tryTake(lease, bytes); lease = new Lease())
-      leases.push(lease);
+    for (
+      let allocation = new Allocation();
+      pool.tryTake(allocation, bytes);
+      allocation = new Allocation()
+    )
+      allocations.push(allocation);
   }
-  const release = (): void => leases.forEach((lease) => pool.release(lease));
+  const release = (): void => allocations.forEach((allocation) => pool.release(allocation));
   t.after(release);
   return release;
 }
 
 /** Makes a request wait for the pool until the test ends. */
 function crowd(t: TestContext, pool: Pool): void {
-  const waiting = new Lease();
+  const waiting = new Allocation();
   t.after(() => pool.release(waiting));
   fill(t, pool);
   void pool.wait(waiting, room.meter.bytesMax);

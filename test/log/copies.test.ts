@@ -81,6 +81,9 @@ for (const tailCacheBytesMax of [0, 1e6]) {
     await rig.commit();
     assert.deepEqual(await readAllRecords(log), [...SURVIVORS, "6 c=2"]);
     assert.notEqual(log.committedTopics.erasures, erasures, "cached pages are dropped");
+    const isChanged = (partition: number): boolean =>
+      log.committedTopics.changes.hasSince(erasures, { ...PLACE, partition }, { from: 0, to: 1 });
+    assert.deepEqual([isChanged(PLACE.partition), isChanged(PLACE.partition + 1)], [true, false]);
     const { lowestOffset, ownLowestOffset } = readsOf(log);
     assert.deepEqual([lowestOffset, ownLowestOffset], [0, 6]);
   });

@@ -10,7 +10,7 @@ import { startServer } from "../support/server.ts";
 import { limits } from "../../src/base/index.ts";
 import { connect } from "../../src/browser/index.ts";
 import type { PageOptions } from "../../src/browser/index.ts";
-import { topicReadersListedMax } from "../../src/coordinator/limits.ts";
+import { topicReadersListedMax } from "../../src/group-admin/limits.ts";
 import { OFFSET_COMMIT } from "../../src/kafka/messages/index.ts";
 
 function commit(

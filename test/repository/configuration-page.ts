@@ -29,6 +29,7 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "scrubBytesPerSecond",
     "compactionInterval",
     "compactionBytesPerSecond",
+    "compactionExtraBytesPerHour",
     "compactionKeyTableBytes",
   ],
   "Addresses and ports": [
@@ -71,6 +72,8 @@ const TOPICS: Readonly<Record<string, readonly SettingName[]>> = {
     "archiveEndpoint",
     "archiveRegion",
     "archiveCredentials",
+    "archiveEncryption",
+    "archiveKmsKey",
   ],
   "Certificates and permissions": [
     "insecure",

@@ -4,7 +4,8 @@ import { isTest, resolveImport, type Source } from "../support/sources.ts";
 export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   base: [],
   compression: ["base"],
-  api: ["base"],
+  methods: ["base"],
+  api: ["base", "methods"],
   log: ["base", "compression"],
   embedded: ["base", "compression", "log"],
   archive: ["base", "compression", "log"],
@@ -15,18 +16,21 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
   replica: ["base", "log", "raft"],
   membership: ["base", "gossip"],
   transport: ["base", "raft", "gossip"],
-  service: ["base", "compression", "api"],
-  http: ["base", "compression", "api", "service"],
-  grpc: ["base", "api", "service", "http"],
+  service: ["base", "compression", "methods", "api"],
+  http: ["base", "compression", "methods", "api", "service"],
+  grpc: ["base", "methods", "api", "service", "http"],
   groups: ["base"],
   coordinator: ["base", "service", "groups"],
+  "group-admin": ["base", "service", "groups", "coordinator"],
   dispatch: ["base"],
   consumers: ["base", "compression", "service", "dispatch"],
   kafka: ["base", "service", "groups", "coordinator"],
-  client: ["base", "compression", "api", "auth"],
+  "client-core": ["base", "methods"],
+  client: ["base", "compression", "methods", "api", "auth", "client-core"],
   agent: [
     "base",
     "compression",
+    "methods",
     "api",
     "log",
     "archive",
@@ -42,11 +46,12 @@ export const LAYERS: Readonly<Record<string, readonly string[]>> = {
     "grpc",
     "groups",
     "coordinator",
+    "group-admin",
     "dispatch",
     "consumers",
     "kafka",
   ],
-  browser: ["base"],
+  browser: ["base", "methods", "client-core"],
   console: ["base", "browser"],
   testing: ["base", "agent", "client"],
   cli: ["base", "compression", "api", "auth", "agent", "client", "log", "embedded", "archive"],
@@ -68,6 +73,7 @@ export const SIM_MAY_IMPORT: readonly string[] = [
   "membership",
   "transport",
   "api",
+  "client-core",
 ];
 
 /**
@@ -75,6 +81,7 @@ export const SIM_MAY_IMPORT: readonly string[] = [
  * these folders below sockets and files.
  */
 export const SIM_ENTERS: ReadonlySet<string> = new Set([
+  "src/agent/archive/loss.ts",
   "src/agent/cluster/cluster.ts",
   "src/agent/commit-log.ts",
   "src/agent/data-log.ts",
@@ -96,7 +103,13 @@ export const SIM_ENTERS: ReadonlySet<string> = new Set([
 ]);
 
 /** Folders that web pages load. */
-const FOR_BROWSERS: ReadonlySet<string> = new Set(["base", "browser", "console"]);
+const FOR_BROWSERS: ReadonlySet<string> = new Set([
+  "base",
+  "methods",
+  "client-core",
+  "browser",
+  "console",
+]);
 
 /** The layer of a file: `log` for `src/log/log.ts`, `sim` for `sim/run.ts`. */
 export function layerOf(path: string): string {

@@ -1,30 +1,14 @@
-/**
- * Lint rules keep I/O, time and randomness out of `raft/` and `gossip/`. Each forbidden access is
- * tested once.
- */
+/** Lint rules keep I/O, time and randomness out of the cores. Each forbidden access is tested once. */
 import assert from "node:assert/strict";
-import { describe, test } from "node:test";
+import { spawnSync } from "node:child_process";
+import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { test } from "node:test";
 
-import { Linter } from "eslint";
-import tseslint from "typescript-eslint";
+import { makeFolder } from "../support/program.ts";
+import { root } from "../support/root.ts";
 
-const loaded: unknown = await import(new URL("../../eslint.config.js", import.meta.url).href);
-const { default: configs } = loaded as { default: Linter.Config[] };
-
-/**
- * The parts of the configuration for these folders, without the rules that need type
- * information.
- */
-const purity = configs.filter(({ files }) => files?.includes("src/raft/**/*.ts") === true);
-
-function lint(path: string, code: string): string[] {
-  const parser: Linter.Config = {
-    files: ["**/*.ts"],
-    languageOptions: { parser: tseslint.parser },
-  };
-  const messages = new Linter().verify(code, [parser, ...purity], { filename: path });
-  return messages.map(({ ruleId, message }) => ruleId ?? message);
-}
+const CORES = ["src/raft", "src/gossip", "src/groups", "src/dispatch"];
 
 const PLANTED: Readonly<Record<string, string>> = {
   "a file system": 'import { readFileSync } from "node:fs"; readFileSync("x");',
@@ -44,23 +28,33 @@ const PLANTED: Readonly<Record<string, string>> = {
   "anything through globalThis": "export const x = globalThis.setTimeout;",
 };
 
-describe("purity of the cores", () => {
-  for (const [name, code] of Object.entries(PLANTED)) {
-    test(`${name} is rejected`, () => {
-      for (const core of ["raft", "gossip", "groups", "dispatch"]) {
-        assert.match(lint(`src/${core}/planted.ts`, code).join(" "), /no-restricted/);
-      }
-    });
+/** The files in which the project's configuration finds a forbidden access. */
+function rejectedIn(folder: string, files: Record<string, string>): string[] {
+  const config = readFileSync(join(root, ".oxlintrc.json"), "utf8");
+  const withoutTypes = config.replace('"typeAware": true', '"typeAware": false');
+  writeFileSync(join(folder, ".oxlintrc.json"), withoutTypes);
+  symlinkSync(join(root, "node_modules"), join(folder, "node_modules"));
+  for (const [path, code] of Object.entries(files)) {
+    mkdirSync(dirname(join(folder, path)), { recursive: true });
+    writeFileSync(join(folder, path), code);
   }
+  const linter = [join(root, "node_modules/oxlint/bin/oxlint"), "--format", "unix", "src"];
+  const { stdout } = spawnSync(process.execPath, linter, { cwd: folder, encoding: "utf8" });
+  const findings = stdout.split("\n").filter((line) => /\(no-(restricted|nodejs)/.test(line));
+  return [...new Set(findings.map((line) => line.slice(0, line.indexOf(":"))))];
+}
 
-  test("other folders and tests are not affected", () => {
-    const code = "export const now = Date.now();";
-    assert.deepEqual(lint("src/replica/planted.ts", code), []);
-    assert.deepEqual(lint("src/raft/planted.test.ts", code), []);
-  });
-
-  test("pure functions are accepted", () => {
-    const code = "export function quorum(votersCount) { return Math.floor(votersCount / 2) + 1; }";
-    assert.deepEqual(lint("src/raft/planted.ts", code), []);
-  });
+test("the linter rejects each impure access in each core, and only there", (t) => {
+  const impure = Object.fromEntries(
+    CORES.flatMap((core) =>
+      Object.entries(PLANTED).map(([name, code]) => [`${core}/${name}.ts`, code]),
+    ),
+  );
+  const allowed = {
+    "src/replica/planted.ts": "export const now = Date.now();",
+    "src/raft/planted.test.ts": "export const now = Date.now();",
+    "src/raft/planted.ts": "export const quorum = (voters) => Math.floor(voters / 2) + 1;",
+  };
+  const rejected = rejectedIn(makeFolder(t), { ...impure, ...allowed });
+  assert.deepEqual(rejected.sort(), Object.keys(impure).sort());
 });

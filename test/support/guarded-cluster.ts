@@ -8,11 +8,11 @@ import { createSecureContext } from "node:tls";
 import { Client, credentials as grpc } from "@grpc/grpc-js";
 import type { Agent } from "../../src/agent/index.ts";
 import { CLUSTER_METHODS, CONTROL_METHODS } from "../../src/api/index.ts";
-import type { ControlMethodName } from "../../src/api/index.ts";
 import { DEFAULT_MODEL, issueCertificate } from "../../src/auth/index.ts";
 import { silentObserver } from "../../src/base/index.ts";
 import type { Fields } from "../../src/base/index.ts";
 import { API_VERSIONS } from "../../src/kafka/messages/index.ts";
+import type { ControlMethodName } from "../../src/methods/index.ts";
 import { clusterCredentials } from "./cluster-credentials.ts";
 import { startCluster } from "./cluster.ts";
 import { KafkaClient } from "./kafka-client.ts";
@@ -118,7 +118,7 @@ export async function startGuarded(
 }
 
 /** On the wire, all kinds of calls are streams. The first answer ends the call. */
-function call(channel: Client, path: string, request: Buffer): Promise<Answered> {
+export function call(channel: Client, path: string, request: Buffer): Promise<Answered> {
   const asItIs = (bytes: Buffer): Buffer => bytes;
   const stream = channel.makeBidiStreamRequest(path, asItIs, asItIs);
   return new Promise((resolve) => {

@@ -16,15 +16,11 @@ import {
   LOG_METHODS,
   METHODS,
 } from "../../src/api/index.ts";
-import type {
-  ConsumeRequest,
-  ControlMethodName,
-  LogMethodName,
-  ProduceRequest,
-} from "../../src/api/index.ts";
+import type { ConsumeRequest, LogMethodName, ProduceRequest } from "../../src/api/index.ts";
 import type { ProglogError } from "../../src/base/index.ts";
 import { GrpcServer } from "../../src/grpc/index.ts";
 import type { GrpcServerOptions } from "../../src/grpc/index.ts";
+import type { ControlMethodName } from "../../src/methods/index.ts";
 import { Tails } from "../../src/service/index.ts";
 import type { Topics } from "../../src/service/index.ts";
 import { startTelemetry } from "../../src/telemetry/index.ts";

@@ -10,6 +10,7 @@ import {
 } from "../../../test/support/archived-server.ts";
 import { until } from "../../../test/support/cluster.ts";
 import { hearing } from "../../../test/support/heard.ts";
+import { ClusterClient } from "../../client/index.ts";
 import { restoreDataDirectory } from "./restore.ts";
 
 const SMALL = { segmentBytes: 8_192 };
@@ -68,10 +69,9 @@ test("archive-restore leaves the archive of several voters to them, and each lea
   assert.equal(b.archiveStatus()?.state, "standby");
 
   await append(b, "one");
-  await until(() => {
-    if (a.replica.isLeading) a.replica.transferLeadership(b.replica.replicaId);
-    return b.replica.isLeading;
-  }, "b does not lead");
+  await using operator = new ClusterClient(a.rpcAddress);
+  await operator.ask("TransferLeadership", { to: "b" });
+  await until(() => b.replica.isLeading, "b does not lead");
   await append(b, "two");
   await untilArchived(b);
   assert.equal(a.archiveStatus()?.state, "standby");

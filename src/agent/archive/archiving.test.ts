@@ -1,5 +1,13 @@
 import assert from "node:assert/strict";
-import { readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import {
+  chmodSync,
+  cpSync,
+  readdirSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import {
@@ -28,6 +36,25 @@ test("a clean stop uploads the last records, and a server with an empty director
     await append(agent, nodeName);
     await agent.close();
   }
+});
+
+test("a missing pack shows in the status, and prevents a take-over from the server that can repair it", async (t) => {
+  const servers = new ArchivedServers(t);
+  const first = await servers.start("a", RESTORES);
+  await untilArchived(first);
+  await first.close();
+  const [archive, packs] = [servers.path("archive"), servers.path("archive/packs")];
+  const owner = await servers.start("a", RESTORES);
+  await append(owner, "one");
+  await untilArchived(owner);
+  await owner.close();
+  rmSync(join(packs, readdirSync(packs).sort()[0] ?? ""));
+  assert.match((await runCli(["archive", "status", archive])).stderr, /packs\/.* is missing/);
+  await assert.rejects(servers.start("b", RESTORES), { code: "DATA_LOSS" });
+  const takeOver = ["restore", archive, "--data-dir", servers.path("c"), "--take-over"];
+  assert.match((await runCli(takeOver)).stderr, /packs\/.* is missing/);
+  await (await servers.start("a", RESTORES)).close();
+  assert.deepEqual(await valuesOf(await servers.start("new", RESTORES)), ["one"]);
 });
 
 test("a server that loses its archive ends with archive-restore, and otherwise only stops archiving", async (t) => {
@@ -117,4 +144,81 @@ test("a recovered server continues the archive after a take-over, unless its log
   const { clusterId } = await recoverDataLog(dataDir);
   assert.deepEqual(await takeOverArchive({ store, dataDir }), { clusterId, archivedIndex: 2 });
   await untilArchived(await servers.start("a"));
+});
+
+test("a replaced server with archive-restore does not start, also while the store is unusable", async (t) => {
+  const servers = new ArchivedServers(t);
+  const first = await servers.start("a", RESTORES);
+  await append(first, "one");
+  await first.close();
+  await (await servers.start("b", RESTORES)).close();
+  const advice = /another server has taken over .* Keep .* another --archive.* a new --data-dir/;
+  await assert.rejects(servers.start("a", RESTORES), { code: "CONFIGURATION", message: advice });
+
+  const unusable = { ...RESTORES, archive: servers.path("file") };
+  writeFileSync(unusable.archive, "");
+  await assert.rejects(servers.start("a", unusable), advice);
+  assert.deepEqual(await valuesOf(await servers.start("b", unusable)), ["one"]);
+
+  const last = await servers.start("new", RESTORES);
+  assert.deepEqual(await valuesOf(last), ["one"]);
+  await last.close();
+  rmSync(servers.path("archive"), { recursive: true });
+  await assert.rejects(servers.start("a", RESTORES), advice, "the place is empty");
+  await (await servers.start("a", { ...RESTORES, archive: servers.path("other") })).close();
+  assert.deepEqual(await valuesOf(await servers.start("a", unusable)), ["one"]);
+});
+
+test("a server whose copy has written to the archive is told to keep its directory", async (t) => {
+  const servers = new ArchivedServers(t);
+  await (await servers.start("a")).close();
+  cpSync(servers.path("a"), servers.path("copy"), { recursive: true });
+  chmodSync(servers.path("copy"), 0o700);
+  let onFailure: (error: ProglogError) => void = () => undefined;
+  const failure = new Promise<ProglogError>((resolve) => (onFailure = resolve));
+  const copy = await servers.start("copy", RESTORES, { onFailure });
+  await append(copy, "trial");
+  await untilArchived(copy);
+  await assert.rejects(servers.start("a", RESTORES), /perhaps from a copy of .* Keep /);
+
+  const heard = hearing();
+  const original = await servers.start("a", {}, heard);
+  await heard.told("archive.diverged");
+  await append(original, "real");
+  assert.match(original.archiveStatus()?.problem ?? "", /from a copy .* keep the data directory/);
+  await original.close();
+
+  // Now the running server is the one that loses.
+  rmSync(servers.archive, { recursive: true });
+  await untilArchived(await servers.start("a"));
+  await append(copy, "lost");
+  assert.match((await failure).message, /perhaps from a copy of/);
+  assert.match(readFileSync(servers.path("copy/archive-lost"), "utf8"), /perhaps from a copy of/);
+});
+
+test("a clean stop with archive-restore repairs the archive first", async (t) => {
+  const servers = new ArchivedServers(t);
+  const agent = await servers.start("a", { ...RESTORES, scrubBytesPerSecond: 0 });
+  await untilArchived(agent);
+  await append(agent, "one");
+  await untilArchived(agent);
+  for (const name of ["packs", "tail"]) rmSync(join(servers.archive, name), { recursive: true });
+  await agent.close();
+  assert.deepEqual(await valuesOf(await servers.start("b", RESTORES)), ["one"]);
+});
+
+test("the command that a leader names for a lost head lets it continue", async (t) => {
+  const servers = new ArchivedServers(t);
+  const heard = hearing();
+  const agent = await servers.start("a", {}, heard);
+  await untilArchived(agent);
+  await servers.store.delete(["head"]);
+  await append(agent, "one");
+  await heard.told("archive.failed");
+  const { stderr } = await runCli(["cluster", "status", "--address", agent.rpcAddress]);
+  const command = /critical: .* run "proglog ([^"]+)"/.exec(stderr)?.[1] ?? assert.fail(stderr);
+  await runCli(command.split(" "));
+  await untilArchived(agent);
+  await agent.close();
+  assert.deepEqual(await valuesOf(await servers.start("b", RESTORES)), ["one"]);
 });

@@ -1,12 +1,14 @@
 import { archiveEntrySource, ArchiveWriter, openStore } from "../../archive/index.ts";
 import type { ObjectStore, PackSource } from "../../archive/index.ts";
-import { assert, ProglogError, systemClock } from "../../base/index.ts";
+import { assert, keepAlive, ProglogError, systemClock } from "../../base/index.ts";
 import type { ArchiveStatus, Observer } from "../../base/index.ts";
 import type { EntrySource } from "../../log/index.ts";
 import type { Replica } from "../../replica/index.ts";
 import type { AgentConfig } from "../config/settings.ts";
 import type { DataLog } from "../data-log.ts";
 import * as limits from "../limits.ts";
+import { failureWithin } from "./failure-within.ts";
+import { LossGuard } from "./loss.ts";
 import { packSourceOf } from "./pack-source.ts";
 
 /** The store of the setting `archive`; undefined without it. Sends no request. Throws `CONFIGURATION`. */
@@ -20,6 +22,8 @@ export function storeOf(
     endpoint: config.archiveEndpoint || undefined,
     region: config.archiveRegion || undefined,
     credentials: config.archiveCredentials,
+    encryption: config.archiveEncryption,
+    kmsKey: config.archiveKmsKey,
     env,
     onWarning: (reason) => observer.log("warn", "archive.store-warned", { reason }),
   });
@@ -41,6 +45,7 @@ export class Archiving {
   readonly #observer: Observer;
   readonly #source: PackSource;
   readonly #writer: ArchiveWriter;
+  readonly #guard: LossGuard;
   readonly #closing = new AbortController();
   #replica: Replica | undefined;
 
@@ -53,9 +58,17 @@ export class Archiving {
       observer.count("archive_uploads_total", 0, { object });
       observer.count("archive_uploaded_bytes_total", 0, { object });
     }
-    for (const task of ["claim", "tail", "packs", "maintenance", "head"])
-      observer.count("archive_failures_total", 0, { task });
-    this.entries = archiveEntrySource({ store, owner: clusterId, signal: this.#closing.signal });
+    const entries = archiveEntrySource({ store, owner: clusterId, signal: this.#closing.signal });
+    this.entries = (...range) =>
+      this.#writer.hasDiverged ? Promise.resolve([]) : entries(...range);
+    const { directory } = data;
+    this.#guard = new LossGuard({
+      directory,
+      location: store.location,
+      clock: systemClock,
+      observer,
+      onFailure,
+    });
     this.#source = packSourceOf(data, (signal) => {
       assert(this.#replica !== undefined, "only a leader reads its log for the archive");
       return this.#replica.readBarrier(signal);
@@ -66,8 +79,9 @@ export class Archiving {
       source: this.#source,
       intervalMs: config.archiveInterval,
       retentionMs: config.archiveRetention,
+      scrubBytesPerSecond: config.scrubBytesPerSecond,
       // The next start from an empty directory would lack all that this server acknowledges from now on.
-      onLost: config.archiveRestore ? (cause) => onFailure(replaced(store, cause)) : undefined,
+      onLost: config.archiveRestore ? this.#guard.onLost : undefined,
     });
   }
 
@@ -75,9 +89,17 @@ export class Archiving {
     return this.#writer.status;
   }
 
-  /** Archives whenever the replica leads. */
-  follow(replica: Replica): void {
+  /**
+   * Archives whenever the replica leads. With `archive-restore`, this rejects if another server has the
+   * archive, so await it before the ports open.
+   */
+  async follow(replica: Replica, signal: AbortSignal | undefined): Promise<void> {
     this.#replica = replica;
+    if (this.#config.archiveRestore) {
+      // The waits between retries do not keep the process alive.
+      const release = keepAlive();
+      await this.#guard.admit(this.#writer, signal).finally(release);
+    }
     const update = (): void => this.#writer.setLeading(replica.isLeading);
     replica.onChange(update);
     update();
@@ -86,6 +108,7 @@ export class Archiving {
   /** Updates the gauges. */
   collect(): void {
     const { lagMs, archivedIndex } = this.status;
+    this.#writer.collect();
     this.#observer.gauge("archive_interval_seconds", this.#config.archiveInterval / 1_000);
     this.#observer.gauge("archive_lag_seconds", lagMs === null ? undefined : lagMs / 1_000);
     this.#observer.gauge("archive_index", lagMs === null ? undefined : archivedIndex);
@@ -99,10 +122,10 @@ export class Archiving {
 
   /**
    * Uploads the last entries if this server leads, and closes. With `archive-restore` the directory may be discarded
-   * next, so this rejects if the archive lacks entries.
+   * next, so this repairs lost objects too, and rejects if the archive lacks entries.
    */
   async finish(): Promise<void> {
-    const failure = await this.#flush(limits.archiveFlushMsMax);
+    const failure = await this.#flush(limits.archiveFlushMsMax, this.#config.archiveRestore);
     const { location, archivedIndex, problem } = this.status;
     await this.close();
     if (failure === undefined) return;
@@ -117,26 +140,7 @@ export class Archiving {
     return this.#writer.close();
   }
 
-  async #flush(timeoutMs: number): Promise<ProglogError | undefined> {
-    const late = new AbortController();
-    const cancel = systemClock.after(timeoutMs, () => late.abort());
-    try {
-      await this.#writer.flush(late.signal);
-      return undefined;
-    } catch (error) {
-      if (!(error instanceof ProglogError)) throw error;
-      return error;
-    } finally {
-      cancel();
-    }
+  #flush(timeoutMs: number, repairs = false): Promise<ProglogError | undefined> {
+    return failureWithin(systemClock, timeoutMs, (late) => this.#writer.flush(late, { repairs }));
   }
-}
-
-function replaced({ location }: ObjectStore, cause: ProglogError): ProglogError {
-  return new ProglogError(
-    "CONFIGURATION",
-    `another server has taken over the archive ${location}, so this one ends. Run only one with ` +
-      "--archive-restore. To continue here, stop the other one, and empty the data directory",
-    { cause, details: cause.details },
-  );
 }

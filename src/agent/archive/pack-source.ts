@@ -1,6 +1,8 @@
 import { logSource } from "../../archive/index.ts";
 import type { PackSource } from "../../archive/index.ts";
 import { ProducerTable } from "../../replica/index.ts";
+import type { Replica } from "../../replica/index.ts";
+import type { BackupControl } from "../../service/index.ts";
 import type { DataLog } from "../data-log.ts";
 
 /** The log of a data directory as the source of an archive. `barrier` is a read barrier of its cluster. */
@@ -13,4 +15,14 @@ export function packSourceOf(
     newState: () => new ProducerTable(),
     barrier,
   });
+}
+
+/** What this server sends to backups. The code of archives is loaded by the first one. */
+export function backupsOf(data: DataLog, replica: Replica): BackupControl {
+  const source = (): BackupControl => packSourceOf(data, (signal) => replica.readBarrier(signal));
+  return {
+    barrier: (signal) => source().barrier(signal),
+    cursorAt: (index, signal) => source().cursorAt(index, signal),
+    stream: (fromIndex, lastIndex, signal) => source().stream(fromIndex, lastIndex, signal),
+  };
 }

@@ -1,17 +1,32 @@
 /** Creates a data directory from a backup or an archive. */
 import {
   abortOpenTransactions,
+  appendLaterErasures,
+  checkPacksListed,
+  commandText,
   configurationAtEnd,
+  describeArchive,
+  Downloads,
+  firstUploadUnfinished,
   isIncomplete,
+  NO_OWNER,
   planRestore,
   restoreLog,
   takeOver,
   takeOverForStart,
 } from "../../archive/index.ts";
-import type { ObjectStore, Progress, RestorePlan, RestoreTarget } from "../../archive/index.ts";
+import type {
+  Head,
+  ObjectStore,
+  Progress,
+  RestorePlan,
+  RestoreTarget,
+} from "../../archive/index.ts";
 import {
+  invalid,
   keepAlive,
   membersOf,
+  misconfigured,
   ProglogError,
   randomId,
   systemClock,
@@ -21,9 +36,8 @@ import type { Observer } from "../../base/index.ts";
 import type { Disk } from "../../log/index.ts";
 import { recoverAlone } from "../../replica/index.ts";
 import { defaultNodeName } from "../config/settings.ts";
-import { openDataLog } from "../data-log.ts";
+import { offlineSettings, openDataLog } from "../data-log.ts";
 import type { DataLog, DataLogOptions, DataLogSettings } from "../data-log.ts";
-import * as limits from "../limits.ts";
 import { packSourceOf } from "./pack-source.ts";
 
 const END = { kind: "end" } as const;
@@ -36,6 +50,9 @@ export interface RestoreDirectoryOptions {
   readonly target?: RestoreTarget | undefined;
   /** Makes the new cluster the owner of a continuous archive, so that it can continue it. Only for the end. */
   readonly takeOver?: boolean | undefined;
+  /** Accepts a target before a lost part of the archive, although that part may have erased records. */
+  readonly allowLostErasures?: boolean | undefined;
+  readonly onStart?: Parameters<typeof restoreLog>[0]["onStart"];
   readonly onProgress?: ((progress: Progress) => void) | undefined;
   readonly observer?: Observer | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -58,20 +75,23 @@ export interface RestoredDirectory {
 export async function restoreDataDirectory(
   options: RestoreDirectoryOptions,
 ): Promise<RestoredDirectory> {
-  const { store, dataDir, target = END, onProgress, observer } = options;
+  const { store, dataDir, target = END, allowLostErasures, onProgress, observer } = options;
   const access = accessTo(options);
   if (options.takeOver === true && target.kind !== "end") {
     const text = `an archive can be taken over only at its end, because ${store.location} has the entries after an earlier target: restore without a take-over, and give the new cluster another location`;
-    throw new ProglogError("INVALID_ARGUMENT", text);
+    throw invalid(text);
   }
   // First, so that a wrong location or time changes neither the directory nor the owner.
-  const checked = await planRestore({ ...access, target });
+  const checked = await planRestore({ ...access, target, allowLostErasures });
   if (target.kind === "end") warnIfUnfinished(checked, observer);
-  if (options.takeOver === true && checked.view.head.kind !== "continuous") {
+  if (options.takeOver === true && isBackup(checked.view.head)) {
     const text = `${store.location} has backups, and only a continuous archive can be taken over: restore without a take-over`;
-    throw new ProglogError("INVALID_ARGUMENT", text);
+    throw invalid(text);
   }
-  return create(settingsOf(dataDir), { offline: true, observer }, async (data) => {
+  // A take-over stops the former owner, which may be the only one that can repair the archive.
+  if (options.takeOver === true)
+    await checkPacksListed({ ...access, view: checked.view }, checked.firstIndex);
+  return create(offlineSettings(dataDir), { offline: true, observer }, async (data) => {
     const { clusterId } = data.directory.meta;
     let plan = checked;
     if (options.takeOver === true) {
@@ -79,8 +99,17 @@ export async function restoreDataDirectory(
       const view = await takeOver({ ...access, owner: clusterId });
       plan = await planRestore({ ...access, view, target });
     }
-    const { index, appendedAt } = await restoreLog({ ...access, plan, log: data.log, onProgress });
+    const { index, appendedAt } = await restoreLog({
+      ...access,
+      plan,
+      log: data.log,
+      continuesArchive: options.takeOver === true,
+      onStart: options.onStart,
+      onProgress,
+    });
     await makeOnlyVoter(data);
+    const nowMs = systemClock.now();
+    await appendLaterErasures({ ...access, plan, log: data.log, nowMs, observer });
     return { clusterId, index, appendedAt, sizeBytes: data.log.sizeBytes };
   });
 }
@@ -103,27 +132,48 @@ export function restoreForStart(settings: DataLogSettings, options: StartOptions
       ...access,
       owner: data.directory.meta.clusterId,
       check: async (view) => {
+        // The take-over rejects a backup. The advice below would not work for one.
+        if (isBackup(view.head)) return;
+        if (isIncomplete(view.head, view.nextIndex)) {
+          const { restorable } = await describeArchive({ ...access, view });
+          throw firstUploadUnfinished(store, view, restorable.at(-1)?.last.index);
+        }
+        const plan = await planRestore({ ...access, view, target: END });
+        await checkPacksListed({ ...access, view }, plan.firstIndex);
         const { voters = [] } = (await configurationAtEnd({ ...access, view })) ?? {};
         if (voters.length > 1) throw severalVoters(store, voters.length);
-        // The take-over rejects an unfinished first upload, with advice for a server.
-        if (!isIncomplete(view.head, view.nextIndex))
-          warnIfUnfinished(await planRestore({ ...access, view, target: END }), observer);
+        warnIfUnfinished(plan, observer);
       },
+    }).catch(async (error: unknown) => {
+      // For a lost part of the tail, the plan's error also says what can be restored.
+      if (ProglogError.from(error).code === "DATA_LOSS")
+        await planRestore({ ...access, target: END });
+      throw error;
     });
     if (view === undefined) return;
     const plan = await planRestore({ ...access, view, target: END });
-    observer.log("info", "archive.restoring", { index: plan.index, bytes: plan.totalBytes });
-    await restoreLog({ ...access, plan, log: data.log });
+    await restoreLog({
+      ...access,
+      plan,
+      log: data.log,
+      onStart: ({ totalBytes: bytes, neededBytes, freeBytes }) => {
+        const sizes = { bytes, needed_bytes: neededBytes, free_bytes: freeBytes };
+        observer.log("info", "archive.restoring", { index: plan.index, ...sizes });
+      },
+    });
     await makeOnlyVoter(data);
   }).finally(release);
 }
 
-/** A failed request is repeated for a minute, which must not look like a hanging process. */
+/**
+ * For all steps of a restore, so that they share their downloads. A failed request is repeated for a
+ * minute, which must not look like a hanging process.
+ */
 function accessTo(options: Pick<RestoreDirectoryOptions, "store" | "observer" | "signal">) {
   const { store, observer, signal } = options;
   const onRetry = ({ code, message: reason }: ProglogError): void =>
     observer?.log("warn", "archive.failed", { task: "restore", code, reason });
-  return { store, signal, onRetry };
+  return { store: Downloads.of({ store, signal, onRetry }), signal, onRetry };
 }
 
 function warnIfUnfinished(plan: RestorePlan, observer: Observer | undefined): void {
@@ -132,11 +182,15 @@ function warnIfUnfinished(plan: RestorePlan, observer: Observer | undefined): vo
   observer?.log("warn", "archive.unfinished", { reason });
 }
 
-function severalVoters({ location }: ObjectStore, count: number): ProglogError {
-  return new ProglogError(
-    "CONFIGURATION",
-    `${location} is the archive of a cluster with ${count} voters, which may still run, and --archive-restore is ` +
-      "for a single server: if the cluster is lost, use proglog restore --take-over",
+/** A rebuilt `head` has only a guess of its kind. */
+function isBackup({ kind, owner }: Head): boolean {
+  return kind === "backup" && owner !== NO_OWNER;
+}
+
+function severalVoters(store: ObjectStore, count: number): ProglogError {
+  return misconfigured(
+    `${store.location} is the archive of a cluster with ${count} voters, which may still run, and --archive-restore is ` +
+      `for a single server: if the cluster is lost, run ${commandText("restore", store, "--data-dir DIRECTORY --take-over")}`,
   );
 }
 
@@ -179,14 +233,11 @@ export async function takeOverArchive(
 ): Promise<TakenOver> {
   const { dataDir, observer } = options;
   const reading = { mustExist: true, readOnly: true, offline: true, observer };
-  await using data = await openDataLog(settingsOf(dataDir), reading);
+  await using data = await openDataLog(offlineSettings(dataDir), reading);
   const { log, directory } = data;
   const { clusterId, replicaId } = directory.meta;
   if (clusterId === "") {
-    throw new ProglogError(
-      "CONFIGURATION",
-      `the server of ${dataDir} has not joined a cluster yet`,
-    );
+    throw misconfigured(`the server of ${dataDir} has not joined a cluster yet`);
   }
   // All entries of an only voter are committed, whatever its last fence says.
   const members = membersOf(log.hardState.configuration);
@@ -194,11 +245,6 @@ export async function takeOverArchive(
   const source = packSourceOf(data, () => Promise.resolve());
   const { nextIndex } = await takeOver({ ...accessTo(options), owner: clusterId, log: source });
   return { clusterId, archivedIndex: Math.max(0, nextIndex - 1) };
-}
-
-function settingsOf(dataDir: string): DataLogSettings {
-  const sizes = { segmentBytes: limits.segmentBytesMax, scrubBytesPerSecond: 0 };
-  return { dataDir, nodeName: "", clusterName: "", fsync: "always", ...sizes };
 }
 
 /** Lets `fill` write a new log. The directory gets its identity after that log is durable. */

@@ -1,4 +1,4 @@
-import { ProglogError, systemClock } from "../../base/index.ts";
+import { Deferred, ProglogError, systemClock } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import type { AppendGate } from "../../replica/index.ts";
 import * as limits from "../limits.ts";
@@ -11,7 +11,7 @@ export class AppendDrain implements AppendGate {
   readonly #clock: Clock;
   #inFlight = 0;
   #refusal: ProglogError | undefined;
-  #onIdle: () => void = () => undefined;
+  #idle: Deferred<void> | undefined;
   #cancelReturn: () => void = () => undefined;
 
   constructor(clock: Clock = systemClock) {
@@ -26,22 +26,15 @@ export class AppendDrain implements AppendGate {
     this.#refusal ??= new ProglogError(
       "UNAVAILABLE",
       "the server is being removed from its cluster: use another one",
-      {
-        notAppended: true,
-      },
+      { notAppended: true },
     );
     this.#cancelReturn();
     this.#cancelReturn = this.#clock.after(limits.appendDrainMsMax, () => {
       this.#refusal = undefined;
     });
     if (this.#inFlight === 0) return Promise.resolve();
-    return new Promise((resolve) => {
-      const before = this.#onIdle;
-      this.#onIdle = () => {
-        before();
-        resolve();
-      };
-    });
+    this.#idle ??= new Deferred();
+    return this.#idle.promise;
   }
 
   /** The server was removed, so it never accepts appends again. */
@@ -63,8 +56,7 @@ export class AppendDrain implements AppendGate {
   leave(count = 1): void {
     this.#inFlight -= count;
     if (this.#inFlight > 0) return;
-    const onIdle = this.#onIdle;
-    this.#onIdle = () => undefined;
-    onIdle();
+    this.#idle?.resolve();
+    this.#idle = undefined;
   }
 }

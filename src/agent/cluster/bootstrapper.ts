@@ -1,4 +1,4 @@
-import { below, ProglogError, systemClock, systemRandom } from "../../base/index.ts";
+import { below, ProglogError, sleep, systemClock, systemRandom } from "../../base/index.ts";
 import type { Clock, ConfigurationMember, Observer, Random } from "../../base/index.ts";
 import { newClusterId } from "../../log/index.ts";
 import {
@@ -126,16 +126,7 @@ export class Bootstrapper {
   #pause(): Promise<void> {
     const { bootstrapPauseMs } = limits;
     const ms = bootstrapPauseMs / 2 + below(this.#random, bootstrapPauseMs);
-    return new Promise((resolve) => {
-      const { signal } = this.#ended;
-      const end = (): void => {
-        signal.removeEventListener("abort", end);
-        cancel();
-        resolve();
-      };
-      const cancel = this.#clock.after(ms, end);
-      signal.addEventListener("abort", end);
-    });
+    return sleep(this.#clock, ms, this.#ended.signal);
   }
 
   async #tryToPropose(): Promise<void> {

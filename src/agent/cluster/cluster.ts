@@ -1,5 +1,12 @@
-import type { ClusterStatus } from "../../api/index.ts";
-import type { ArchiveStatus, Observer, ProglogError, StatusWarning } from "../../base/index.ts";
+import { systemClock } from "../../base/index.ts";
+import type {
+  ArchiveStatus,
+  ClusterStatus,
+  Observer,
+  ProglogError,
+  StatusWarning,
+} from "../../base/index.ts";
+import type { GroupAdmin } from "../../group-admin/index.ts";
 import type { DataDirectory, EntrySource } from "../../log/index.ts";
 import { initialConfiguration } from "../../replica/index.ts";
 import type {
@@ -8,10 +15,13 @@ import type {
   ReplicaTiming,
   TotalRetentionOptions,
 } from "../../replica/index.ts";
-import type { Gate, GroupControl } from "../../service/index.ts";
+import type { Gate } from "../../service/index.ts";
 import { startReplica } from "../data-log.ts";
 import type { DataLog } from "../data-log.ts";
 import type { AgentPorts, MembersSeen, PeerSecurity } from "../dependencies.ts";
+import { Eraser } from "../erasure/eraser.ts";
+import type { ErasedConsumers } from "../erasure/eraser.ts";
+import type { ArchiveSearch } from "../erasure/search.ts";
 import type { Status } from "../status.ts";
 import { AppendDrain } from "./append-drain.ts";
 import { Autopilot } from "./autopilot.ts";
@@ -45,21 +55,34 @@ export interface ClusterOptions {
   readonly status: Pick<Status, "describe" | "stands">;
   /** Repairs the log if no other server can. */
   readonly lastSource?: EntrySource | undefined;
+  /** Finds records to erase that only the archive has. */
+  readonly archiveSearch?: ArchiveSearch | undefined;
   /** For the answer to `GetStatus`. */
   readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
-  /** What needs attention on this server. Also for `GetStatus`. */
-  readonly warnings?: ((status: ClusterStatus) => Promise<readonly StatusWarning[]>) | undefined;
   readonly observer: Observer;
   readonly onFailure: (error: ProglogError) => void;
   /** This server was removed from its cluster. */
   readonly onRemoved: (error: ProglogError) => void;
   /** How fast old entries are read for a server that is behind. 0: no limit. */
   readonly catchUpBytesPerSecond?: number | undefined;
-  readonly totalRetention?: TotalRetentionOptions | undefined;
+  /** The size of all segments. 0: no limit. */
+  readonly retentionTotalBytes?: number | undefined;
   /** Absent: no rounds. */
   readonly compaction?: CompactionOptions | undefined;
   readonly timing?: Partial<ReplicaTiming> | undefined;
   readonly ports?: AgentPorts | undefined;
+}
+
+/** What the cluster needs of both kinds of groups. They start after it, because they read its log. */
+interface ManagedGroups {
+  readonly admin: GroupAdmin;
+  readonly consumers: ErasedConsumers;
+  readonly rewrite: TotalRetentionOptions["rewriteGroups"];
+}
+
+/** Finds what needs attention on this server. */
+interface WarningSource {
+  warnings(status: ClusterStatus): Promise<readonly StatusWarning[]>;
 }
 
 /** The replica of this server, its connections to other servers, and the changes of the cluster's members. */
@@ -69,7 +92,7 @@ export class Cluster {
   /** Stops appends before this server is removed. */
   readonly appendDrain: AppendDrain;
   readonly #replicaId: number;
-  readonly #addresses: PeerAddresses;
+  readonly addresses: PeerAddresses;
   /** Answers the commands of operators. */
   readonly control: AgentControl;
   readonly readiness: ClusterReadiness;
@@ -78,7 +101,9 @@ export class Cluster {
   readonly #topicMetrics: TopicMetrics;
   readonly #ports: AgentPorts;
   #membership: MembersSeen | undefined;
-  #groups: GroupControl | undefined;
+  #groups: ManagedGroups | undefined;
+  #warningSource: WarningSource | undefined;
+  readonly #eraser: Eraser;
   #bootstrapper: Bootstrapper | undefined;
   #reconciler: Reconciler | undefined;
   readonly #autopilotOptions: AutopilotOptions | undefined;
@@ -92,15 +117,15 @@ export class Cluster {
       onRemoved,
       autopilot,
       gate,
+      archiveSearch,
       archiveStatus,
-      warnings,
       ports = {},
     }: ClusterOptions,
-    made: Pick<Cluster, "replica" | "links"> & { readonly addresses: PeerAddresses },
+    made: Pick<Cluster, "replica" | "links" | "addresses">,
   ) {
     this.replica = made.replica;
     this.links = made.links;
-    this.#addresses = made.addresses;
+    this.addresses = made.addresses;
     this.#replicaId = data.directory.meta.replicaId;
     this.readiness = new ClusterReadiness(
       made.replica,
@@ -111,7 +136,18 @@ export class Cluster {
     this.#ports = ports;
     this.#autopilotOptions = autopilot;
     this.appendDrain = new AppendDrain(ports.clock);
+    this.#eraser = new Eraser({
+      replica: made.replica,
+      log: data.log,
+      calls: made.links.calls,
+      archive: archiveSearch,
+      hasShares: gate !== undefined,
+      consumers: () => this.#groups?.consumers,
+      clock: ports.clock ?? systemClock,
+      observer,
+    });
     this.control = new AgentControl({
+      eraser: this.#eraser,
       appendDrain: this.appendDrain,
       replica: made.replica,
       calls: made.links.calls,
@@ -120,9 +156,9 @@ export class Cluster {
       describePeer: made.addresses.describe,
       membership: () => this.#membership,
       learn: (member) => made.links.links.learn(member),
-      groups: () => this.#groups,
+      groups: () => this.#groups?.admin,
       archiveStatus,
-      warnings,
+      warnings: (own) => this.#warningSource?.warnings(own) ?? Promise.resolve([]),
       gate,
       observer,
       clock: ports.clock,
@@ -151,7 +187,7 @@ export class Cluster {
   /** An only voter is the leader when this resolves. Other servers are connected as soon as gossip finds them. */
   static async start(data: DataLog, options: ClusterOptions): Promise<Cluster> {
     const { security, status, observer, onFailure, ports = {} } = options;
-    const { timing, catchUpBytesPerSecond, totalRetention, compaction, lastSource } = options;
+    const { timing, catchUpBytesPerSecond, retentionTotalBytes, compaction, lastSource } = options;
     const addresses = new PeerAddresses();
     const links = new Links({
       directory: data.directory,
@@ -163,15 +199,22 @@ export class Cluster {
       ports,
     });
     let cluster: Cluster | undefined;
+    const rewriteGroups = (topic: string): Promise<boolean> =>
+      cluster === undefined || cluster.#groups === undefined
+        ? Promise.resolve(false)
+        : cluster.#groups.rewrite(topic);
     try {
       const replica = await startReplica(data, {
         describe: () => status.describe(),
         describePeer: addresses.describe,
         olderServers: (level) => links.below(level),
-        peers: links.peers,
+        peers: links.links,
         timing,
         catchUpBytesPerSecond,
-        totalRetention,
+        totalRetention:
+          retentionTotalBytes === undefined
+            ? undefined
+            : { bytesMax: retentionTotalBytes, rewriteGroups },
         compaction,
         lastSource,
         observer,
@@ -216,19 +259,14 @@ export class Cluster {
     });
   }
 
-  /** The `host:port` of the named server for clients outside the network. */
-  externalOf(name: string): string | undefined {
-    return this.#addresses.externalOf(name);
-  }
-
-  /** The same for Kafka's clients. */
-  kafkaOf(name: string): string | undefined {
-    return this.#addresses.kafkaOf(name);
-  }
-
-  /** Connects the commands about consumer groups. */
-  manageGroups(groups: GroupControl): void {
+  /** Connects the groups with the commands of operators, erasures and retention. */
+  manageGroups(groups: ManagedGroups): void {
     this.#groups = groups;
+  }
+
+  /** Adds warnings to the answer to `GetStatus`. */
+  includeWarningsOf(source: WarningSource): void {
+    this.#warningSource = source;
   }
 
   /** Updates the gauges of the cluster. */
@@ -246,7 +284,7 @@ export class Cluster {
     const { replica, links } = this;
     const { clock } = this.#ports;
     this.#membership = membership;
-    this.#addresses.begin(membership, rpcAddress);
+    this.addresses.begin(membership, rpcAddress);
     void lookedFor.then(() => this.#bootstrapper?.begin());
     const observer = this.#observer;
     this.#reconciler = new Reconciler({ replica, membership, links, observer, clock });
@@ -271,7 +309,9 @@ export class Cluster {
     await this.#bootstrapper?.close();
     await this.#reconciler?.close();
     this.readiness.close();
+    const erased = this.#eraser.close();
     await this.replica.close();
+    await erased;
     await this.links.close();
   }
 }

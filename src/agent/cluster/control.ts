@@ -1,15 +1,8 @@
 import { CLUSTER_METHODS, CONTROL_METHODS } from "../../api/index.ts";
-import type {
-  ClusterMember,
-  ClusterStatus,
-  ControlMethodName,
-  ControlRequest,
-  ControlResponse,
-  RetentionSettings,
-} from "../../api/index.ts";
 import {
   membersOf,
   ProglogError,
+  reported,
   retentionOf,
   systemClock,
   unknownTopic,
@@ -17,34 +10,38 @@ import {
 import type {
   ArchiveStatus,
   Clock,
+  ClusterMember,
+  ClusterStatus,
   ConfigurationMember,
   Observer,
+  RetentionSettings,
   StatusWarning,
   TopicPartition,
 } from "../../base/index.ts";
+import type { GroupAdmin } from "../../group-admin/index.ts";
 import { partitionNamed } from "../../log/index.ts";
-import { leaderTarget } from "../../replica/index.ts";
+import type { LeaderMethodName, ControlRequest, ControlResponse } from "../../methods/index.ts";
+import { isLeaderMethod, METHODS } from "../../methods/index.ts";
+import { changeOrTimeout, leaderTarget } from "../../replica/index.ts";
 import type { PeerDescription, Replica, ServerDescription } from "../../replica/index.ts";
 import { partitionIn, permissionOfMethod } from "../../service/index.ts";
-import type {
-  CallAccess,
-  Caller,
-  ClusterControl,
-  Gate,
-  GroupControl,
-} from "../../service/index.ts";
+import type { CallAccess, Caller, ClusterControl, Gate, Handlers } from "../../service/index.ts";
 import type { PeerCalls } from "../../transport/index.ts";
 import type { MembersSeen } from "../dependencies.ts";
+import type { Eraser } from "../erasure/eraser.ts";
+import { erasureTimeoutMs } from "../erasure/limits.ts";
 import * as limits from "../limits.ts";
 import type { AppendDrain } from "./append-drain.ts";
+import { CommandSender } from "./command-sender.ts";
 import { replicasSeen } from "./gossip-tags.ts";
-import { changeOrTimeout, transferTo } from "./leadership-transfer.ts";
+import { transferTo } from "./leadership-transfer.ts";
 import { listOpen } from "./open-transactions.ts";
 import { OwnRemoval } from "./removals.ts";
 
 export interface AgentControlDeps {
   readonly replica: Replica;
   readonly calls: PeerCalls;
+  readonly eraser: Pick<Eraser, "eraseKey" | "eraseRange">;
   readonly clusterName: string;
   readonly describe: () => ServerDescription;
   readonly describePeer: (member: ConfigurationMember) => PeerDescription | undefined;
@@ -55,7 +52,7 @@ export interface AgentControlDeps {
   /** Connects to a server that is not a member yet. */
   readonly learn: (member: ConfigurationMember) => void;
   /** Undefined until the ports are created. */
-  readonly groups: () => GroupControl | undefined;
+  readonly groups: () => GroupAdmin | undefined;
   /** Absent, or returns undefined, without the setting `archive`. */
   readonly archiveStatus?: (() => ArchiveStatus | undefined) | undefined;
   /** What needs attention on this server. Also for `GetStatus`. */
@@ -71,14 +68,6 @@ const UNREACHABLE: ReadonlySet<string> = new Set([
   "NOT_LEADER",
   "DEADLINE_EXCEEDED",
 ]);
-
-/** What the leader does for each method. */
-type Handlers = {
-  readonly [Name in ControlMethodName]: (
-    request: ControlRequest<Name>,
-    access: CallAccess | undefined,
-  ) => ControlResponse<Name> | Promise<ControlResponse<Name>>;
-};
 
 /** The fields that are read before a request reaches its handler. A request has some of them. */
 interface CommonFields {
@@ -97,9 +86,9 @@ const CHECKED = "Checked";
 
 /** A forwarded command: the name of the method, and the request in the encoding of clients. */
 interface ForwardedCall {
-  readonly name: ControlMethodName | typeof DEPART;
+  readonly name: LeaderMethodName | typeof DEPART;
   readonly request: Buffer;
-  /** The client, if the leader must check its permission, or count a topic to it. */
+  /** The client, if the leader must check its permission, or count a topic or an erasure to it. */
   readonly caller?: Pick<Caller, "subject" | "peer"> | undefined;
 }
 
@@ -111,29 +100,40 @@ interface ForwardedCall {
 export class AgentControl implements ClusterControl {
   readonly #deps: AgentControlDeps;
   readonly #clock: Clock;
+  readonly #sender: CommandSender;
   readonly ownRemoval: OwnRemoval;
 
-  readonly #handlers: Handlers = {
+  readonly #handlers: Handlers<LeaderMethodName> = {
     GetStatus: () => this.ownStatus(),
-    TransferLeadership: (request) => this.#transfer(request),
+    TransferLeadership: (request, _access, signal) => this.#transfer(request, signal),
     AddMember: (request) => this.#add(request),
-    RemoveMember: (request) => this.#remove(request),
+    RemoveMember: (request, _access, signal) => this.#remove(request, signal),
     CreateTopic: (request) => this.#changeTopic("create", request),
     SetTopic: (request) => this.#changeTopic("set", request),
     DeleteTopic: (request) => this.#deleteTopic(request),
+    TruncateTopic: async ({ name }, _access, signal) => {
+      const ends = await this.#deps.replica.truncateTopic(name, signal);
+      return { partitions: ends.map((lowest, partition) => ({ partition, lowest })) };
+    },
     SetRetention: (request) => this.#setRetention(request),
     DeleteBefore: (request) => this.#deleteBefore(request),
-    EraseRecords: (request) => this.#erase(request),
+    EraseRecords: (request, access) => this.#reporting(this.#erase(request, access), access),
+    EraseKey: (request, access) => {
+      const { topic } = partitionOf(request);
+      const key = typeof request.key === "string" ? Buffer.from(request.key) : request.key;
+      const erasure = this.#deps.eraser.eraseKey(topic, key, (each) => allows(access, each));
+      return this.#reporting(erasure, access);
+    },
     ListGroups: (request, access) => this.#groups.list(request, access),
     ListReaders: (request, access) => this.#groups.readers(request, access),
-    DescribeGroup: (request, access) => this.#groups.describe(request, access),
-    ResetGroup: (request, access) => this.#groups.reset(request, access),
-    DeleteGroup: (request, access) => this.#groups.delete(request, access),
-    RedriveGroup: (request, access) => this.#groups.redrive(request, access),
-    SkipRecord: (request, access) => this.#groups.skip(request, access),
+    DescribeGroup: (request, access) => this.#groups.ask("describe", request, access),
+    ResetGroup: (request, access) => this.#groups.ask("reset", request, access),
+    DeleteGroup: (request, access) => this.#groups.ask("delete", request, access),
+    RedriveGroup: (request, access) => this.#groups.ask("redrive", request, access),
+    SkipRecord: (request, access) => this.#groups.ask("skip", request, access),
     ListTransactions: (request) => {
       const { transactions, topicTable } = this.#deps.replica;
-      const { inTopic: topic } = request;
+      const { inTopic: topic = "" } = request;
       const isMissing =
         topic !== "" && partitionNamed(topicTable, { topic, partition: 0 }) === undefined;
       if (isMissing) throw unknownTopic(topic);
@@ -147,29 +147,23 @@ export class AgentControl implements ClusterControl {
   constructor(deps: AgentControlDeps) {
     this.#deps = deps;
     this.#clock = deps.clock ?? systemClock;
+    this.#sender = new CommandSender(deps.calls, this.#clock, deps.observer);
     this.ownRemoval = new OwnRemoval(this.#clock);
-    deps.calls.handle("control", async (payload, { clusterId, name }) => {
-      if (clusterId === "") {
-        throw new ProglogError(
-          "PERMISSION_DENIED",
-          `${name} has not joined a cluster, so it cannot forward commands`,
-        );
-      }
-      return this.#answer(decodeForwardedCall(payload));
-    });
+    deps.calls.handle("control", (payload) => this.#answer(decodeForwardedCall(payload)));
   }
 
-  async ask<Name extends ControlMethodName>(
+  async ask<Name extends LeaderMethodName>(
     name: Name,
     request: ControlRequest<Name>,
     access?: CallAccess,
+    signal?: AbortSignal,
   ): Promise<ControlResponse<Name>> {
     const { replica } = this.#deps;
     for (let attempt = 1; ; attempt++) {
       const { leader } = replica;
       try {
         if (replica.decides || leader === undefined)
-          return await this.#decide(name, request, access);
+          return await this.#decide(name, request, access, signal);
         const answer = this.#forward(leader, name, request, access);
         if (!this.#isOwnRemoval(name, request)) return await answer;
         return await this.ownRemoval.asked(answer, {});
@@ -181,15 +175,22 @@ export class AgentControl implements ClusterControl {
         if (code !== "NOT_LEADER" || attempt === limits.controlAttemptsMax) throw error;
       }
       const isOther = (): boolean => replica.leader?.replicaId !== leader?.replicaId;
-      await changeOrTimeout(replica, () => replica.isLeading || isOther(), this.#clock);
+      await this.#leadingOr(isOther);
     }
   }
 
-  #isOwnRemoval(name: ControlMethodName, request: CommonFields): boolean {
+  /** Waits until this server leads or `isSo` is true, for a limited time. */
+  #leadingOr(isSo: () => boolean): Promise<boolean> {
+    const { replica } = this.#deps;
+    const isOver = (): boolean => replica.isLeading || isSo();
+    return changeOrTimeout(replica, isOver, this.#clock, limits.transferTimeoutMs);
+  }
+
+  #isOwnRemoval(name: LeaderMethodName, request: CommonFields): boolean {
     return name === "RemoveMember" && request.name === this.#deps.describe().id;
   }
 
-  async #forward<Name extends ControlMethodName>(
+  async #forward<Name extends LeaderMethodName>(
     leader: ConfigurationMember,
     name: Name,
     request: ControlRequest<Name>,
@@ -198,21 +199,24 @@ export class AgentControl implements ClusterControl {
     // This throws for other partitions of `default`: a leader of 0.2.0 would use partition 0.
     partitionOf(request);
     const { topicsRefusal } = this.#deps.replica;
-    const { scope, encodeRequest, decodeResponse } = CONTROL_METHODS[name];
+    const { scope, slow = false } = METHODS[name];
+    const { encodeRequest, decodeResponse } = CONTROL_METHODS[name];
     const isOfTopics = scope === "topic" || topicOf(request) !== undefined;
     // A leader of an earlier version would ignore the topic, and for example delete records of `default`.
     if (isOfTopics && topicsRefusal !== undefined) throw topicsRefusal;
     const log = topicOf(request) ?? "";
     const { creator = "" }: CommonFields = request;
     const named = creator === "" ? undefined : { subject: creator, peer: "" };
-    const caller = scope === "groups" && access?.allowsAllGroups === false ? access.caller : named;
+    const isErasure = name === "EraseRecords" || name === "EraseKey";
+    const needsCaller = isErasure || (scope === "groups" && access?.allowsAllGroups === false);
+    const caller = needsCaller ? access?.caller : named;
     const payload = encodeForwardedCall({
       name,
       request: encodeRequest({ ...request, log }),
       caller,
     });
-    const timeoutMs = limits.controlTimeoutMs;
-    const answer = this.#deps.calls.call(leader, "control", payload, { timeoutMs });
+    const timeoutMs = slow ? erasureTimeoutMs : limits.controlTimeoutMs;
+    const answer = this.#sender.send(leader, payload, access?.caller.subject ?? creator, timeoutMs);
     return decodeResponse(
       await answer.catch((caught: unknown) => {
         const error = ProglogError.from(caught);
@@ -230,8 +234,8 @@ export class AgentControl implements ClusterControl {
     return new Uint8Array();
   }
 
-  // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- it ties the codec to the handler
-  async #answerCommand<Name extends ControlMethodName>(
+  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- it ties the codec to the handler
+  async #answerCommand<Name extends LeaderMethodName>(
     name: Name,
     request: Buffer,
     caller: ForwardedCall["caller"],
@@ -248,19 +252,20 @@ export class AgentControl implements ClusterControl {
     return encodeResponse(await this.#decide(name, asked, access));
   }
 
-  async #decide<Name extends ControlMethodName>(
+  async #decide<Name extends LeaderMethodName>(
     name: Name,
     request: ControlRequest<Name>,
     access?: CallAccess,
+    signal?: AbortSignal,
   ): Promise<ControlResponse<Name>> {
     const { replica, observer } = this.#deps;
     // A wrong partition of `default` is refused before the wait and the log line.
     partitionOf(request);
     if (name !== "GetStatus") {
       // A new leader can decide as soon as it has committed an entry.
-      await changeOrTimeout(replica, () => replica.isLeading || !replica.decides, this.#clock);
+      await this.#leadingOr(() => !replica.decides);
       if (!replica.isLeading) throw replica.notLeader();
-      if (CONTROL_METHODS[name].changes) {
+      if (METHODS[name].changes) {
         observer.log("info", "cluster.control", {
           method: name,
           subject: access?.caller.subject,
@@ -268,10 +273,10 @@ export class AgentControl implements ClusterControl {
         });
       }
     }
-    return this.#handlers[name](request, access);
+    return this.#handlers[name](request, access, signal);
   }
 
-  get #groups(): GroupControl {
+  get #groups(): GroupAdmin {
     const groups = this.#deps.groups();
     if (groups !== undefined) return groups;
     throw new ProglogError("UNAVAILABLE", "the server is starting: retry", { notAppended: true });
@@ -337,15 +342,20 @@ export class AgentControl implements ClusterControl {
     };
   }
 
-  async #transfer({
-    to,
-  }: ControlRequest<"TransferLeadership">): Promise<ControlResponse<"TransferLeadership">> {
+  async #transfer(
+    { to = "" }: ControlRequest<"TransferLeadership">,
+    signal: AbortSignal | undefined,
+  ): Promise<ControlResponse<"TransferLeadership">> {
     const { replica } = this.#deps;
     const target = to === "" ? undefined : this.#voter(to).replicaId;
-    const leader = await transferTo(replica, target, this.#clock);
-    if (leader !== undefined) return { leader: leader.name };
-    if (replica.status.configuration.voters.length === 1) {
+    if (target === undefined && replica.status.configuration.voters.length === 1) {
       throw new ProglogError("UNAVAILABLE", "the cluster has no other voter that could lead");
+    }
+    const leader = await transferTo(replica, target, this.#clock, signal);
+    if (leader !== undefined) {
+      // If a third server has won the election, the command is repeated there.
+      if (target !== undefined && leader.replicaId !== target) throw replica.notLeader();
+      return { leader: leader.name };
     }
     const what = to === "" ? "no other voter could" : `${to} could not`;
     const text = `${what} take over in time: see proglog cluster status for voters that are behind or unreachable`;
@@ -369,10 +379,10 @@ export class AgentControl implements ClusterControl {
    * A leader does not remove itself. It first transfers the leadership, and the new leader removes it, so that the
    * remaining servers learn that the removal is committed.
    */
-  async #remove({
-    name,
-    force,
-  }: ControlRequest<"RemoveMember">): Promise<ControlResponse<"RemoveMember">> {
+  async #remove(
+    { name, force = false }: ControlRequest<"RemoveMember">,
+    signal: AbortSignal | undefined,
+  ): Promise<ControlResponse<"RemoveMember">> {
     const { replica } = this.#deps;
     const named = membersOf(replica.status.configuration).filter((member) => member.name === name);
     if (named.length === 0) throw unknownMember(name);
@@ -380,7 +390,7 @@ export class AgentControl implements ClusterControl {
       const { replicaId } = member;
       if (!force) this.#checkMajorityWithout(replicaId);
       if (replicaId === replica.replicaId) {
-        await this.#transfer({ to: "" });
+        await this.#transfer({ to: "" }, signal);
         throw replica.notLeader();
       }
       await this.#letDepart(member);
@@ -422,7 +432,7 @@ export class AgentControl implements ClusterControl {
 
   async #changeTopic(
     kind: "create" | "set",
-    { name, partitions, settings, creator }: ControlRequest<"CreateTopic">,
+    { name, partitions, settings = {}, creator }: ControlRequest<"CreateTopic">,
   ): Promise<ControlResponse<"CreateTopic">> {
     const { replica } = this.#deps;
     await replica.changeTopic({
@@ -488,10 +498,20 @@ export class AgentControl implements ClusterControl {
     };
   }
 
-  async #erase(request: ControlRequest<"EraseRecords">): Promise<ControlResponse<"EraseRecords">> {
+  #erase(
+    request: ControlRequest<"EraseRecords">,
+    access: CallAccess | undefined,
+  ): Promise<ControlResponse<"EraseRecords">> {
     const { from, to = from + 1 } = request;
-    await this.#deps.replica.eraseRecords(partitionOf(request), { from, to });
-    return {};
+    return this.#deps.eraser.eraseRange(partitionOf(request), { from, to }, (each) =>
+      allows(access, each),
+    );
+  }
+
+  #reporting<T>(erasure: Promise<T>, access: CallAccess | undefined): Promise<T> {
+    return erasure.catch((error: unknown) => {
+      throw reported(this.#deps.observer, error, access?.caller.subject);
+    });
   }
 
   #voter(name: string): ConfigurationMember {
@@ -513,6 +533,11 @@ function partitionOf({ log = "", topic, partition = 0 }: CommonFields): TopicPar
   return topic === "" ? { topic, partition } : partitionIn({ log: topic ?? log, partition });
 }
 
+/** Without an access list, and from a follower of 0.3.0, a command has no client. */
+function allows(access: CallAccess | undefined, topic: string): boolean {
+  return access?.allows(topic) ?? true;
+}
+
 function unknownMember(name: string): ProglogError {
   return new ProglogError("INVALID_ARGUMENT", `no voter or learner is called ${name}`);
 }
@@ -522,8 +547,10 @@ function seenBy(membership: MembersSeen | undefined): readonly ConfigurationMemb
 }
 
 function loggable(request: object): Record<string, string> {
-  // An empty text is an absent field.
-  const given = Object.entries(request).filter(([, value]) => value !== undefined && value !== "");
+  // An empty text is an absent field. An erased key must not stay in the server's log.
+  const given = Object.entries(request).filter(
+    ([name, value]) => value !== undefined && value !== "" && name !== "key",
+  );
   const textOf = (value: unknown): string =>
     typeof value === "string" ? value : JSON.stringify(value);
   return Object.fromEntries(given.map(([name, value]) => [name, textOf(value)]));
@@ -549,11 +576,11 @@ function decodeForwardedCall(payload: Uint8Array): ForwardedCall {
   const first = nextText();
   const caller = first === CHECKED ? { subject: nextText(), peer: nextText() } : undefined;
   const name = caller === undefined ? first : nextText();
-  if (name !== DEPART && !Object.hasOwn(CONTROL_METHODS, name)) {
+  if (name !== DEPART && !isLeaderMethod(name)) {
     throw new ProglogError(
       "UNKNOWN_METHOD",
       `this version has no method ${JSON.stringify(name.slice(0, 64))}`,
     );
   }
-  return { name: name as ForwardedCall["name"], request: bytes.subarray(end), caller };
+  return { name, request: bytes.subarray(end), caller };
 }

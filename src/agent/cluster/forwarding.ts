@@ -1,4 +1,3 @@
-import { ProglogError } from "../../base/index.ts";
 import type { Observer } from "../../base/index.ts";
 import { ClusterLog } from "../../replica/index.ts";
 import type { ClusterLogOptions, Replica } from "../../replica/index.ts";
@@ -31,15 +30,6 @@ export function openClusterLog(
     resumeTrace,
     readRefusal,
   });
-  calls.handle("forwardAppends", (payload, { clusterId, name, replicaId }) => {
-    if (clusterId === "") throw notInCluster(name);
-    return log.answer(payload, replicaId);
-  });
+  calls.handle("forwardAppends", (payload, { replicaId }) => log.answer(payload, replicaId));
   return log;
-}
-
-/** A server without a cluster may only ask to join. */
-function notInCluster(name: string): ProglogError {
-  const text = `${name} has not joined a cluster, so it cannot forward appends`;
-  return new ProglogError("PERMISSION_DENIED", text, { notAppended: true });
 }

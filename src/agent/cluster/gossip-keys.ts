@@ -1,7 +1,7 @@
 import { createHash } from "node:crypto";
 import * as fs from "node:fs";
 import * as path from "node:path";
-import { decodeText, ProglogError } from "../../base/index.ts";
+import { decodeText, misconfigured, ProglogError } from "../../base/index.ts";
 import type { Observer } from "../../base/index.ts";
 import { syncDirectorySync } from "../../log/index.ts";
 import type { GossipKeys } from "../../membership/index.ts";
@@ -90,7 +90,7 @@ export class GossipKeyring implements GossipKeys {
       if (code === "ENOENT") return undefined;
       if (code === "ELOOP") {
         const sentence = `${this.#file} is a symbolic link: replace it with the file that it points to`;
-        throw new ProglogError("CONFIGURATION", sentence, { cause });
+        throw misconfigured(sentence, cause);
       }
       throw new ProglogError("STORAGE_FAILED", `${this.#file} cannot be read: ${message}`, {
         cause,
@@ -99,8 +99,7 @@ export class GossipKeyring implements GossipKeys {
     const { format, configured_by: by, keys } = parse(text);
     const areTexts = Array.isArray(keys) && keys.every((key) => typeof key === "string");
     if (!areTexts || format !== FORMAT || keys.length === 0) {
-      throw new ProglogError(
-        "CONFIGURATION",
+      throw misconfigured(
         `${this.#file} contains no valid keys: delete it to use those of --gossip-key`,
       );
     }

@@ -1,9 +1,16 @@
 import { networkInterfaces } from "node:os";
 import * as path from "node:path";
-import { formatAddress, ProglogError, systemClock } from "../../base/index.ts";
+import {
+  Deferred,
+  foregroundClock,
+  formatAddress,
+  ProglogError,
+  systemClock,
+  within,
+} from "../../base/index.ts";
 import type { Observer } from "../../base/index.ts";
 import type { Address, Profile, Tags } from "../../gossip/index.ts";
-import { Deferred, fileSnapshot, Membership, readSnapshot } from "../../membership/index.ts";
+import { fileSnapshot, Membership, readSnapshot } from "../../membership/index.ts";
 import type { GossipWire, SnapshotStore } from "../../membership/index.ts";
 import {
   formatIp,
@@ -119,11 +126,8 @@ export class AgentGossip {
     const others = this.membership
       .members()
       .filter(({ name, status }) => name !== this.membership.name && status === "alive");
-    if (others.length > 0) {
-      const { promise, cancel } = timeout(limits.leaveTimeoutMs);
-      await Promise.race([this.membership.leave(), promise]);
-      cancel();
-    }
+    if (others.length > 0)
+      await within(foregroundClock, limits.leaveTimeoutMs, this.membership.leave());
     this.#left.resolve();
     await this.#ipc?.close();
     await this.membership.close();
@@ -148,15 +152,6 @@ async function lookForOthers(membership: Membership, seeds: readonly string[]): 
     });
   }
   void membership.keepJoined(seeds);
-}
-
-function timeout(ms: number): { readonly promise: Promise<void>; readonly cancel: () => void } {
-  let cancel: () => void = () => undefined;
-  const promise = new Promise<void>((resolve) => {
-    const timer = setTimeout(resolve, ms);
-    cancel = () => clearTimeout(timer);
-  });
-  return { promise, cancel };
 }
 
 /** Without a key, gossip uses the loopback address, even if the other ports are open to the network. */

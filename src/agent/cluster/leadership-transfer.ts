@@ -1,5 +1,6 @@
 import { ProglogError, systemClock } from "../../base/index.ts";
 import type { Clock, ConfigurationMember } from "../../base/index.ts";
+import { changeOrTimeout } from "../../replica/index.ts";
 import type { Replica } from "../../replica/index.ts";
 import * as limits from "../limits.ts";
 
@@ -12,7 +13,7 @@ export async function handOver(
   ownId: number,
   clock: Clock = systemClock,
 ): Promise<void> {
-  for (const { replicaId } of successors(replica, ownId)) {
+  for (const { replicaId } of successors(replica, ownId).slice(0, limits.transferAttemptsMax)) {
     if (!replica.isLeading) return;
     try {
       replica.transferLeadership(replicaId);
@@ -20,36 +21,48 @@ export async function handOver(
       if (!(error instanceof ProglogError)) throw error;
       return;
     }
-    await changeOrTimeout(replica, () => replica.status.leader !== ownId, clock);
+    await changeOrTimeout(
+      replica,
+      () => replica.status.leader !== ownId,
+      clock,
+      limits.transferTimeoutMs,
+    );
   }
 }
 
 /**
- * Transfers the leadership to `target`, or without one to a voter that has caught up. Resolves with the new leader, or
- * undefined if no voter took over in time. Throws `NOT_LEADER` if this replica is not the leader.
+ * Transfers the leadership to `target`, or without one to a voter that has caught up. Tries again until `signal` is
+ * aborted, or for `limits.transferMsMax`. Resolves with the new leader, or undefined if no voter took over in time.
  */
 export async function transferTo(
   replica: Replica,
   target: number | undefined,
-  clock: Clock = systemClock,
+  clock: Clock,
+  signal?: AbortSignal,
 ): Promise<ConfigurationMember | undefined> {
-  const { replicaId: ownId } = replica;
+  const { replicaId: ownId, members } = replica;
   if (target === ownId) return replica.leader;
-  const asked = target === undefined ? successors(replica, ownId).map(idOf) : [target];
   const another = (): ConfigurationMember | undefined =>
     replica.leader?.replicaId === ownId ? undefined : replica.leader;
-  for (const replicaId of asked) {
-    replica.transferLeadership(replicaId);
-    await changeOrTimeout(replica, () => another() !== undefined, clock);
-    if (another() !== undefined || !replica.isLeading) break;
+  const endMs = clock.monotonic() + limits.transferMsMax;
+  let attempts = 0;
+  while (another() === undefined && clock.monotonic() < endMs && signal?.aborted !== true) {
+    // Appends wait during an attempt. So a silent voter gets none, and one that is behind only the first.
+    const ready = successors(replica, ownId)
+      .filter(({ replicaId }) => replicaId === (target ?? replicaId))
+      .filter(({ replicaId }) => attempts === 0 || members.keepsPace(replicaId));
+    const next = replica.isLeading ? ready[attempts % ready.length] : undefined;
+    if (next !== undefined) {
+      attempts += 1;
+      replica.transferLeadership(next.replicaId);
+    }
+    const waitMs = next === undefined ? limits.transferPauseMs : limits.transferTimeoutMs;
+    await changeOrTimeout(replica, () => another() !== undefined, clock, waitMs);
   }
   return another();
 }
 
-function idOf({ replicaId }: ConfigurationMember): number {
-  return replicaId;
-}
-
+/** The other voters that answer. Those that have caught up are first. */
 function successors(replica: Replica, ownId: number): readonly ConfigurationMember[] {
   const { members, status } = replica;
   const isBehind = ({ replicaId }: ConfigurationMember): number =>
@@ -57,26 +70,5 @@ function successors(replica: Replica, ownId: number): readonly ConfigurationMemb
   return status.configuration.voters
     .filter(({ replicaId }) => replicaId !== ownId)
     .filter(({ replicaId }) => members.silentMs(replicaId) < limits.promotedSilentMs)
-    .toSorted((a, b) => isBehind(a) - isBehind(b))
-    .slice(0, limits.transferAttemptsMax);
-}
-
-/** Resolves when `isSo` is true after a change of the replica, or after `limits.transferTimeoutMs`. */
-export function changeOrTimeout(
-  replica: Replica,
-  isSo: () => boolean,
-  clock: Clock,
-): Promise<void> {
-  if (isSo()) return Promise.resolve();
-  return new Promise((resolve) => {
-    const end = (): void => {
-      cancel();
-      unsubscribe();
-      resolve();
-    };
-    const cancel = clock.after(limits.transferTimeoutMs, end);
-    const unsubscribe = replica.onChange(() => {
-      if (isSo()) end();
-    });
-  });
+    .toSorted((a, b) => isBehind(a) - isBehind(b));
 }

@@ -118,7 +118,7 @@ test("a server is connected immediately after its hello, even during the pause a
   });
   t.after(() => other.close());
 
-  links.peers.connect([{ name: "a", replicaId: 1 }]);
+  links.links.connect([{ name: "a", replicaId: 1 }]);
   // Both connections have failed. Their next try depends on the clock, which does not advance.
   await until(() => failed === 2);
   away.set("c", mux.address.port);
@@ -166,12 +166,12 @@ test("two servers that accept and then close each other's connections pause befo
     return links;
   };
   const [a, b] = (await Promise.all(pair.map(start))) as [Links, Links];
-  a.peers.connect(pair.slice(1));
-  b.peers.connect(pair.slice(0, 1));
+  a.links.connect(pair.slice(1));
+  b.links.connect(pair.slice(0, 1));
 
-  const lanes = 4;
+  const channels = 4;
   for (let turn = 0; turn < 500; turn++) await new Promise(setImmediate);
-  assert.ok(dials <= 2 * lanes, `${dials} dials while no time passed`);
+  assert.ok(dials <= 2 * channels, `${dials} dials while no time passed`);
   const before = dials;
   clock.advance(limits.peerRetryMsMax);
   await until(() => dials > before);

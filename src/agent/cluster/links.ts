@@ -1,11 +1,17 @@
 import type { Socket } from "node:net";
 import { connect } from "node:tls";
 import type { TLSSocket } from "node:tls";
-import { FEATURE_LEVEL_MAX, membersOf, NO_MEMBERS, ProglogError } from "../../base/index.ts";
+import {
+  FEATURE_LEVEL_MAX,
+  membersOf,
+  NO_MEMBERS,
+  onAbort,
+  ProglogError,
+} from "../../base/index.ts";
 import type { ConfigurationMember, Observer } from "../../base/index.ts";
 import { logWire } from "../../log/index.ts";
 import type { DataDirectory } from "../../log/index.ts";
-import type { OlderServer, Peers, Replica } from "../../replica/index.ts";
+import type { OlderServer, Replica } from "../../replica/index.ts";
 import {
   dialPlain,
   PEER_SERVER_NAME,
@@ -58,9 +64,10 @@ interface LinksHandler {
 export class Links implements AsyncDisposable {
   /** Calls to and from other servers. */
   readonly calls: PeerCalls;
+  /** The connections that this server opens. */
+  readonly links: PeerLinks;
   readonly #options: LinksOptions;
   readonly #directory: DataDirectory;
-  readonly #links: PeerLinks;
   readonly #listener: PeerListener;
   #replica: Replica | undefined;
   #handler: LinksHandler | undefined;
@@ -75,7 +82,7 @@ export class Links implements AsyncDisposable {
     const identity = (): PeerIdentity => this.#identity();
     const { clock, random, dial = peerDial(security) } = options.ports ?? {};
     const shared = { identity, log, wire: logWire, observer, clock };
-    this.#links = new PeerLinks({
+    this.links = new PeerLinks({
       ...shared,
       resolve: (member) => addresses.addressOf(member),
       dial,
@@ -86,7 +93,7 @@ export class Links implements AsyncDisposable {
         this.#handler?.answered(member, answer);
       },
     });
-    this.calls = new PeerCalls({ links: this.#links, identity, log, clock, random, observer });
+    this.calls = new PeerCalls({ links: this.links, identity, log, clock, random, observer });
     this.#listener = new PeerListener({
       ...shared,
       members: () =>
@@ -97,8 +104,8 @@ export class Links implements AsyncDisposable {
       onHello: ({ from }) => {
         this.#noteLevel(from);
         const { name, replicaId } = from;
-        this.#links.learn({ name, replicaId });
-        this.#links.heard(replicaId);
+        this.links.learn({ name, replicaId });
+        this.links.heard(replicaId);
       },
       handle: (message, hello) => this.#receive(message, hello),
       onFailure: (hello, error) => this.#receiveFailed(hello, error),
@@ -108,16 +115,6 @@ export class Links implements AsyncDisposable {
   /** The protocol for the RPC port. */
   get protocol(): Protocol {
     return this.#listener.protocol;
-  }
-
-  /** The connections as the replica uses them. */
-  get peers(): Peers {
-    return this.#links;
-  }
-
-  /** The connections that this server opens. */
-  get links(): PeerLinks {
-    return this.#links;
   }
 
   /** The members that have not said yet that their version supports a feature level. */
@@ -149,7 +146,7 @@ export class Links implements AsyncDisposable {
 
   async close(): Promise<void> {
     this.calls.close();
-    await Promise.all([this.#links.close(), this.#listener.close()]);
+    await Promise.all([this.links.close(), this.#listener.close()]);
     await this.#joining?.catch(() => undefined);
   }
 
@@ -215,7 +212,7 @@ export class Links implements AsyncDisposable {
   async #join(clusterId: string): Promise<void> {
     await this.#directory.joinCluster(clusterId);
     // These connections were opened without a cluster, and servers do not send log messages on them.
-    this.#links.renewLearned();
+    this.links.renewLearned();
     // Connections from servers of other clusters were accepted while this server had none.
     this.#listener.cut(({ from }) => from.clusterId !== "" && from.clusterId !== clusterId);
     this.#options.observer.log("info", "cluster.joined", { cluster_id: clusterId });
@@ -269,14 +266,13 @@ function secureDial(security: PeerSecurity): PeerDial {
         minVersion: "TLSv1.3",
       });
       socket.setNoDelay(true);
-      const abort = (): void => void socket.destroy(signal.reason as Error);
-      signal.addEventListener("abort", abort, { once: true });
+      const release = onAbort(signal, () => socket.destroy(signal.reason as Error));
       socket.once("error", reject);
       socket.once("close", () =>
         reject(new Error("the connection was closed during the TLS handshake")),
       );
       socket.once("secureConnect", () => {
-        signal.removeEventListener("abort", abort);
+        release();
         const reason = whyNotTrusted(socket, name, security);
         if (reason === undefined) {
           socket.off("error", reject);

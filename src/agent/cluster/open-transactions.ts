@@ -1,11 +1,15 @@
-import type { ListTransactionsRequest } from "../../api/index.ts";
-import type { ListedTransaction, OpenTransactions, TransactionInfo } from "../../base/index.ts";
+import type {
+  ListedTransaction,
+  ListTransactionsRequest,
+  OpenTransactions,
+  TransactionInfo,
+} from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
 /** The answer to `ListTransactions`. `nowMs`: since 1970. */
 export function listOpen(
   all: Iterable<TransactionInfo>,
-  { inTopic, limit }: ListTransactionsRequest,
+  { inTopic = "", limit = 0 }: ListTransactionsRequest,
   nowMs: number,
 ): OpenTransactions {
   const found: ListedTransaction[] = [];

@@ -1,4 +1,4 @@
-import { membersOf, ProglogError } from "../../base/index.ts";
+import { Deferred, membersOf, ProglogError, sleep } from "../../base/index.ts";
 import type { Clock, ConfigurationMember } from "../../base/index.ts";
 import type { Replica } from "../../replica/index.ts";
 import type { Hello, HelloAnswer, Refused } from "../../transport/index.ts";
@@ -142,10 +142,7 @@ function remember(ids: Set<number>, replicaId: number): void {
  */
 export class OwnRemoval {
   readonly #clock: Clock;
-  #tell: () => void = () => undefined;
-  readonly #told = new Promise<void>((resolve) => {
-    this.#tell = resolve;
-  });
+  readonly #told = new Deferred<void>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -153,7 +150,7 @@ export class OwnRemoval {
 
   /** Resolves to the answer of the leader, or to `done` when this server learns of its removal. */
   async asked<Answer>(answer: Promise<Answer>, done: Answer): Promise<Answer> {
-    const told = this.#told.then(() => done);
+    const told = this.#told.promise.then(() => done);
     try {
       return await Promise.race([answer, told]);
     } catch (error) {
@@ -165,16 +162,13 @@ export class OwnRemoval {
 
   /** This server was removed. */
   told(): void {
-    this.#tell();
+    this.#told.resolve();
   }
 
-  #neverTold(cause: unknown): Promise<never> {
+  async #neverTold(cause: unknown): Promise<never> {
     const { code, message } = ProglogError.from(cause);
     const text = `${message}. The server may have been removed before it could answer: check with another server`;
-    return new Promise((_, reject) => {
-      this.#clock.after(limits.ownRemovalToldMsMax, () =>
-        reject(new ProglogError(code, text, { cause })),
-      );
-    });
+    await sleep(this.#clock, limits.ownRemovalToldMsMax);
+    throw new ProglogError(code, text, { cause });
   }
 }

@@ -461,6 +461,8 @@ test("settings of the archive that cannot take effect are refused", async () => 
     [{ archiveRestore: true }, /--archive-restore is given without --archive/],
     [{ archiveEndpoint: "http://127.0.0.1:1" }, /--archive-endpoint is given without --archive/],
     [{ archiveCredentials: "aws" }, /--archive-credentials is given without --archive/],
+    [{ archiveEncryption: "AES256" }, /--archive-encryption is given without --archive/],
+    [{ archive: "/srv/archive", archiveEncryption: "AES256" }, /is a directory, but/],
     [{ archive, archiveRestore: true, startJoinAddrs: "b:1" }, /is for a single server/],
     [{ archive, archiveInterval: "0" }, /--archive-interval: "0" is not a duration from 10ms/],
     [{ archive: "/srv/log.TAR" }, /is a tar file/],

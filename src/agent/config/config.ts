@@ -62,6 +62,7 @@ const REQUIRED_WITH: readonly (readonly [SettingName, SettingName])[] = [
   ["aclModelFile", "aclPolicyFile"],
   ["archiveEndpoint", "archive"],
   ["archiveRegion", "archive"],
+  ["archiveKmsKey", "archive"],
 ];
 
 const NAMES = Object.keys(SETTINGS) as SettingName[];
@@ -391,7 +392,7 @@ function autopilotProblems(config: AgentConfig): string[] {
 }
 
 function archiveProblems(config: AgentConfig): string[] {
-  const { archive, archiveRestore, archiveCredentials, dataDir } = config;
+  const { archive, archiveRestore, archiveCredentials, archiveEncryption, dataDir } = config;
   const problems: string[] = [];
   if (archiveRestore && archive === "") {
     problems.push("--archive-restore is given without --archive: set both");
@@ -405,6 +406,9 @@ function archiveProblems(config: AgentConfig): string[] {
   }
   if (archiveCredentials !== "env" && archive === "") {
     problems.push("--archive-credentials is given without --archive: set both");
+  }
+  if (archiveEncryption !== "default" && archive === "") {
+    problems.push("--archive-encryption is given without --archive: set both");
   }
   if (archive === "" || archive.includes("://")) return problems;
   if (archive === "-" || /\.tar$/i.test(archive)) {
@@ -420,10 +424,12 @@ function archiveProblems(config: AgentConfig): string[] {
   if (
     config.archiveEndpoint !== "" ||
     config.archiveRegion !== "" ||
-    archiveCredentials !== "env"
+    archiveCredentials !== "env" ||
+    archiveEncryption !== "default" ||
+    config.archiveKmsKey !== ""
   ) {
     problems.push(
-      `--archive ${archive} is a directory, but an endpoint, a region or credentials for S3 are set: ` +
+      `--archive ${archive} is a directory, but an endpoint, a region, credentials or encryption for S3 are set: ` +
         "write s3://bucket/prefix, or remove them",
     );
   }

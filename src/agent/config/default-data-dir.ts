@@ -1,7 +1,7 @@
 import * as fs from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import * as path from "node:path";
-import { asMeant, ProglogError } from "../../base/index.ts";
+import { asMeant, misconfigured } from "../../base/index.ts";
 import type { Observer } from "../../base/index.ts";
 
 /** Files that every used data directory has. */
@@ -22,8 +22,7 @@ export function defaultDataDir(): string {
   if (!hasMoved && hasData(former) && whyNotOurs(former) === undefined) return former;
   if (durable !== undefined && canBeMade(durable)) return durable;
   const reason = durable === undefined ? "has no home directory" : `may not write to ${durable}`;
-  throw new ProglogError(
-    "CONFIGURATION",
+  throw misconfigured(
     `there is no default data directory, because this user ${reason}: set --data-dir or PROGLOG_DATA_DIR`,
   );
 }

@@ -92,6 +92,8 @@ export interface AgentConfig {
   readonly compactionInterval: number;
   /** 0: no limit. */
   readonly compactionBytesPerSecond: number;
+  /** 0: no limit. */
+  readonly compactionExtraBytesPerHour: number;
   readonly compactionKeyTableBytes: number;
   /** `s3://bucket/prefix` or a directory. Empty: none. */
   readonly archive: string;
@@ -103,6 +105,9 @@ export interface AgentConfig {
   readonly archiveEndpoint: string;
   readonly archiveRegion: string;
   readonly archiveCredentials: "env" | "aws";
+  /** `default`: as the bucket is set. */
+  readonly archiveEncryption: "default" | "AES256" | "aws:kms" | "aws:kms:dsse";
+  readonly archiveKmsKey: string;
   readonly logLevel: LogLevel;
   /** `auto`: text on a terminal, JSON elsewhere. */
   readonly logFormat: "auto" | "json" | "text";
@@ -503,7 +508,7 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
   scrubBytesPerSecond: {
     argument: "<size>",
     description:
-      "bytes per second at which closed segments are checked for damage in the background; 0: off",
+      "bytes per second at which closed segments and the archive are checked for damage in the background; 0: off",
     schema: values.bytes(0),
     fallback: () => limits.scrubBytesPerSecond,
     fallbackText: "8MiB",
@@ -530,6 +535,14 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
     schema: values.bytes(0),
     fallback: () => limits.compaction.bytesPerSecond,
     fallbackText: "8MiB",
+  },
+  compactionExtraBytesPerHour: {
+    argument: "<size>",
+    description:
+      "what compaction may copy of each topic beyond four times its appends; 0: no limit",
+    schema: values.bytes(0),
+    fallback: () => 32 * 1024 * 1024,
+    fallbackText: "32MiB",
   },
   compactionKeyTableBytes: {
     argument: "<size>",
@@ -592,6 +605,20 @@ export const SETTINGS: { readonly [Name in SettingName]: Setting<AgentConfig[Nam
       "env: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; aws: also roles of pods, containers and instances",
     schema: values.oneOf("env", "aws"),
     fallback: () => "env",
+  },
+  archiveEncryption: {
+    argument: "<method>",
+    description:
+      "server-side encryption of uploads: AES256, aws:kms or aws:kms:dsse; default: as the bucket is set",
+    schema: values.oneOf("default", "AES256", "aws:kms", "aws:kms:dsse"),
+    fallback: () => "default",
+  },
+  archiveKmsKey: {
+    argument: "<key>",
+    description: "id or ARN of the key for aws:kms and aws:kms:dsse",
+    schema: values.optionalText("the id or ARN of a key"),
+    fallback: () => "",
+    fallbackText: "the store's own key",
   },
   logLevel: {
     argument: "<debug|info|warn|error>",

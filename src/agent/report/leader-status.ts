@@ -1,6 +1,5 @@
-import type { ClusterStatus } from "../../api/index.ts";
 import { isError, ProglogError } from "../../base/index.ts";
-import type { Clock } from "../../base/index.ts";
+import type { Clock, ClusterStatus } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
 /** The leader and the term that a server knows. */

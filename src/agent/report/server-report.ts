@@ -1,6 +1,11 @@
-import type { ClusterStatus } from "../../api/index.ts";
 import { ProglogError, systemClock } from "../../base/index.ts";
-import type { Clock, MemberStatus, ServerStatus, StatusWarning } from "../../base/index.ts";
+import type {
+  Clock,
+  ClusterStatus,
+  MemberStatus,
+  ServerStatus,
+  StatusWarning,
+} from "../../base/index.ts";
 import type { Telemetry } from "../../telemetry/index.ts";
 import type { Cluster } from "../cluster/cluster.ts";
 import type { AgentConfig } from "../config/settings.ts";
@@ -8,6 +13,7 @@ import type { DataLog } from "../data-log.ts";
 import * as limits from "../limits.ts";
 import type { Status } from "../status.ts";
 import { LeaderStatus } from "./leader-status.ts";
+import type { ReachedLimit } from "./limit-log.ts";
 import { Readings } from "./readings.ts";
 import { differencesOf, warningsOf } from "./warnings.ts";
 
@@ -18,6 +24,7 @@ export interface ServerReportDeps {
   readonly log: Pick<DataLog["log"], "space" | "admission">;
   readonly cluster: Pick<Cluster, "control" | "replica">;
   readonly read: Telemetry["read"];
+  readonly reached: () => readonly ReachedLimit[];
   /** Updates the gauges of consumer groups. */
   readonly updateGroups: () => Promise<void>;
   readonly clock?: Clock | undefined;
@@ -52,6 +59,7 @@ export class ServerReport {
     // An idle log does not read its free space by itself.
     log.admission();
     cluster.replica.appends.reportTables();
+    cluster.replica.compaction.collect();
     if (own.leader === own.answeredBy) await this.#refreshGroups();
     const { readiness } = status;
     const nowMs = this.#clock.now();
@@ -60,6 +68,7 @@ export class ServerReport {
       readiness,
       space: log.space,
       readings: this.#readings,
+      reached: this.#deps.reached(),
       nowMs,
     });
   }

@@ -1,9 +1,9 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import type { ClusterMember, ClusterStatus } from "../../api/index.ts";
-import { ProglogError } from "../../base/index.ts";
-import type { ArchiveStatus, Observer } from "../../base/index.ts";
+import { hearing } from "../../../test/support/heard.ts";
+import { ProglogError, reportLimit } from "../../base/index.ts";
+import type { ArchiveStatus, ClusterMember, ClusterStatus, Observer } from "../../base/index.ts";
 import { completeConfig } from "../config/config.ts";
 import * as limits from "../limits.ts";
 import { startObservation } from "../observation.ts";
@@ -49,21 +49,75 @@ const ARCHIVE: ArchiveStatus = {
 /** A server that exports no metrics. */
 function server() {
   const config = completeConfig({ telemetry: false, archiveInterval: 10_000 });
-  const { observer, read } = startObservation(config, "a", {});
   const clock = new ManualClock();
+  const { observer: also, events } = hearing();
+  const { observer, read, limitLog } = startObservation(config, "a", { observer: also }, clock);
   const facts: ServerFacts = {
     config,
     readiness: { ready: true },
     space: { freeBytes: 100 * GiB, reserveBytes: GiB / 8 },
     readings: new Readings(read, clock),
+    get reached() {
+      return limitLog.recent();
+    },
     nowMs: 0,
   };
   const said = (status: Partial<ClusterStatus> = {}, more: Partial<ServerFacts> = {}): string =>
     warningsOf({ ...HEALTHY, ...status }, { ...facts, ...more })
       .map(({ severity, code, message }) => `${severity} ${code}: ${message}`)
       .join("\n");
-  return { observer, read, clock, facts, said };
+  return { observer, read, clock, facts, said, events };
 }
+
+describe("a limit that is reached", () => {
+  test("is counted each time, and logged once a minute for each subject", () => {
+    const { observer, read, clock, events } = server();
+    for (const subject of ["ann", "ann", "bob", "ann"]) reportLimit(observer, "searches", subject);
+    reportLimit(observer, "backups", "");
+    clock.advance(limits.limitLogIntervalMs);
+    reportLimit(observer, "searches", "ann");
+    assert.deepEqual(
+      events.map(({ event, fields: { limit, subject, omitted } }) => [
+        event,
+        limit,
+        subject,
+        omitted,
+      ]),
+      [
+        ["limit.reached", "searches", "ann", undefined],
+        ["limit.reached", "searches", "bob", 1],
+        ["limit.reached", "backups", "anonymous", undefined],
+        ["limit.reached", "searches", "ann", 1],
+      ],
+    );
+    const counts = read("limit_reached_total").map(({ labels, value }) => [labels["limit"], value]);
+    const { searches, backups, calls } = Object.fromEntries(counts) as Record<string, number>;
+    assert.deepEqual([searches, backups, calls], [5, 1, 0]);
+    events.forEach(({ fields }) => assert.match(String(fields["remedy"]), /^\w.+\.$/));
+  });
+
+  test("is logged for a limited number of subjects", () => {
+    const { observer, events } = server();
+    for (let at = 0; at < 1_000; at++) reportLimit(observer, "calls", `device-${at}`);
+    assert.equal(events.length, limits.limitSubjectsLoggedMax);
+  });
+
+  test("is in the first status that is asked for, and a drop stays longer than a refusal", () => {
+    const { observer, clock, said } = server();
+    clock.advance(DAY_S * 1_000);
+    reportLimit(observer, "transactional_ids", "ann", "nightly");
+    for (const subject of ["ann", "bob"]) reportLimit(observer, "searches", subject);
+    const dropped =
+      "warning limit-reached: a has dropped 1 item in the last hours at the limit transactional_ids, most recently of the client ann.";
+    const rejected =
+      "warning limit-reached: a has rejected 2 requests in the last minutes at the limit searches, most recently of the client bob.";
+    assert.equal(said(), `${dropped}\n${rejected}`);
+    clock.advance(limits.statusWindowMs + 1);
+    assert.equal(said(), dropped);
+    clock.advance(limits.statusDropsWindowMs);
+    assert.equal(said(), "");
+  });
+});
 
 function measure(observer: Observer, name: string, count: number, seconds: number): void {
   for (let at = 0; at < count; at++) observer.measure(name, seconds);
@@ -230,6 +284,7 @@ describe("the report of a server", () => {
       highWatermark: 7,
       topicTable: { appliedRecords: 5 },
       appends: { reportTables: () => undefined },
+      compaction: { collect: () => undefined },
     };
     const ofLeader = { ...HEALTHY, archive: ARCHIVE, members: [member("a"), member("b", 19_990)] };
     const control = { ask: () => Promise.resolve(ofLeader), ownStatus: () => Promise.resolve(own) };
@@ -240,6 +295,7 @@ describe("the report of a server", () => {
       cluster: { control, replica },
       updateGroups: () => updateGroups(observer),
       read,
+      reached: () => [],
       clock,
     };
     return { made: new ServerReport(deps as unknown as ServerReportDeps), replica, clock };

@@ -3,11 +3,12 @@
  * as far as one server can see them without a history. Messages name their server, because followers
  * pass on those of the leader.
  */
-import type { ClusterStatus } from "../../api/index.ts";
-import type { StatusWarning } from "../../base/index.ts";
+import { CONSUMERS_TOPIC, remedyFor } from "../../base/index.ts";
+import type { ClusterStatus, SharedTable, StatusWarning } from "../../base/index.ts";
 import type { AgentConfig } from "../config/settings.ts";
 import * as limits from "../limits.ts";
 import type { Readiness } from "../status.ts";
+import type { ReachedLimit } from "./limit-log.ts";
 import type { Readings } from "./readings.ts";
 
 /** What a server knows besides its answer to `GetStatus`. */
@@ -19,6 +20,7 @@ export interface ServerFacts {
   readonly readiness: Readiness;
   readonly space: { readonly freeBytes: number; readonly reserveBytes: number };
   readonly readings: Pick<Readings, "series" | "sum" | "recent">;
+  readonly reached: readonly ReachedLimit[];
   /** Since 1970. */
   readonly nowMs: number;
 }
@@ -35,22 +37,13 @@ const RELOADED: Readonly<Record<string, string>> = {
   kafka_users: "file of Kafka users",
 };
 
-const DELETE_GROUPS = "Delete consumer groups that are not used, with proglog group delete.";
-const TABLE_ADVICE: Readonly<Record<string, string>> = {
-  partitions: "Delete topics that are not used.",
-  producer_batches: "Use fewer idempotent producers, or let each write to fewer partitions.",
-  erased_ranges: "Delete old records, or shorten the retention.",
-  open_transactions: "End transactions sooner: proglog transaction list shows the oldest.",
-  consumer_lanes: "Repair the handlers that fail: proglog group list shows their waiting keys.",
-  consumer_polls: "Stop workers that are not needed.",
-};
-
 export function warningsOf(status: ClusterStatus, facts: ServerFacts): StatusWarning[] {
   const name = status.answeredBy;
   return [
     ...ofMembers(status, facts),
     ...ofDisk(status, facts),
     ...ofSpeed(name, facts),
+    ...ofLimits(name, facts),
     ...ofFiles(name, facts),
     ...ofOrigins(name, facts),
     ...(status.leader === name ? [...ofArchive(status, facts), ...ofClients(facts)] : []),
@@ -178,6 +171,19 @@ function* ofSpeed(name: string, { readings }: ServerFacts): Warnings {
   }
 }
 
+function* ofLimits(name: string, { reached }: ServerFacts): Warnings {
+  for (const { limit, count, isDrop, subject } of reached) {
+    const what = isDrop
+      ? `dropped ${counted(count, "item")} in the last hours`
+      : `rejected ${counted(count, "request")} in the last minutes`;
+    yield warning(
+      "limit-reached",
+      `${name} has ${what} at the limit ${limit}, most recently of the client ${subject}.`,
+      `${remedyFor(limit)} The event limit.reached in its log has the details.`,
+    );
+  }
+}
+
 function* ofFiles(name: string, { readings, nowMs }: ServerFacts): Warnings {
   for (const { labels, value } of readings.series("tls_certificate_not_after_timestamp_seconds")) {
     const leftMs = value * 1_000 - nowMs;
@@ -223,7 +229,7 @@ function* ofArchive({ archive }: ClusterStatus, { config }: ServerFacts): Warnin
   } else if (state === "retrying") {
     yield warning(
       "archive-failing",
-      `The leader cannot write to the archive${reason}`,
+      `The leader has a problem with the archive${reason}`,
       "The leader retries. If this stays, check the store and its credentials.",
     );
   } else if (lagMs !== null && lagMs > config.archiveInterval + limits.archiveLateMs) {
@@ -243,7 +249,7 @@ function* ofClients({ readings }: ServerFacts): Warnings {
     yield warning(
       "table-nearly-full",
       `${Math.floor(value * 100)} % of the table ${table} is in use. When it is full, the requests of its largest user are rejected.`,
-      TABLE_ADVICE[table] ?? DELETE_GROUPS,
+      remedyFor(table as SharedTable),
     );
   }
   const openMs = readings.sum("transaction_oldest_age_seconds") * 1_000;
@@ -260,6 +266,21 @@ function* ofClients({ readings }: ServerFacts): Warnings {
       "compaction-behind",
       `A partition has waited ${duration(dueMs)} for compaction, and keeps growing.`,
       "Search the leader's log for compaction.stopped. Without that, raise --compaction-bytes-per-second.",
+    );
+  }
+  if (readings.sum("consumer_state_damaged") > 0) {
+    yield critical(
+      "consumer-state-damaged",
+      `The state of consumers in the topic ${CONSUMERS_TOPIC} cannot be read, so no consumer gets records.`,
+      `If no other server repairs it, restore a backup, or run proglog topic delete ${CONSUMERS_TOPIC} --force. All consumers then begin as new groups.`,
+    );
+  }
+  const deferred = readings.sum("compaction_deferred_topics");
+  if (deferred > 0) {
+    yield warning(
+      "compaction-deferred",
+      `${deferred === 1 ? "A topic is" : `${deferred} topics are`} behind max.compaction.lag.ms, because rounds copy much more than clients append.`,
+      "The leader's log names each in compaction.deferred. Raise that setting, or --compaction-extra-bytes-per-hour.",
     );
   }
   const stuck = worstGroup(

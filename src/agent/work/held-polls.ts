@@ -2,9 +2,8 @@
  * The polls that wait on a follower. The leader accepts few calls of a follower, so none may wait there. Instead, one
  * poll of each group asks again when the topic grows, and after a while, because retries and expiries are not seen here.
  */
-import { ProglogError } from "../../base/index.ts";
-import type { Clock, WorkRequest, WorkResponse } from "../../base/index.ts";
-import { Quota } from "../../dispatch/index.ts";
+import { limitError, onAbort, Quota, reported } from "../../base/index.ts";
+import type { Clock, Observer, WorkRequest, WorkResponse } from "../../base/index.ts";
 import type { Topics } from "../../service/index.ts";
 import * as limits from "../limits.ts";
 
@@ -35,10 +34,10 @@ export class HeldPoll {
     return new Promise((resolve) => {
       const end = (): void => this.resume(false);
       const cancel = group.clock.after(waitMs, end);
-      signal?.addEventListener("abort", end);
+      const release = onAbort(signal, end);
       this.#resume = (isTurn) => {
         cancel();
-        signal?.removeEventListener("abort", end);
+        release();
         resolve(isTurn);
       };
       group.wait(this, last.lagRecords);
@@ -144,12 +143,14 @@ class PollTopic {
 export class HeldPolls {
   readonly #topics: PollTopics;
   readonly #clock: Clock;
+  readonly #observer: Observer;
   readonly #byTopic = new Map<string, PollTopic>();
   readonly #byRequest = new Map<string, HeldPoll>();
   readonly #quota = new Quota(limits.heldPollsMax);
   #cancelTick: (() => void) | undefined;
 
-  constructor(topics: PollTopics, clock: Clock) {
+  constructor(topics: PollTopics, clock: Clock, observer: Observer) {
+    this.#observer = observer;
     this.#topics = topics;
     this.#clock = clock;
   }
@@ -158,7 +159,8 @@ export class HeldPolls {
   enter(request: WorkRequest, subject: string): HeldPoll {
     if (!this.#quota.admits(subject, 1)) {
       const message = `too many workers of this client wait for records; the server has room for ${limits.heldPollsMax} of all clients: use fewer workers with a higher concurrency`;
-      throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
+      const full = limitError("consumer_polls", message, { notAppended: true });
+      throw reported(this.#observer, full, subject);
     }
     const topic = this.#byTopic.get(request.topic) ?? new PollTopic();
     this.#byTopic.set(request.topic, topic);

@@ -11,8 +11,14 @@ import {
   encodeWorkRequest,
   encodeWorkResponse,
 } from "../../api/index.ts";
-import { Deque, ProglogError } from "../../base/index.ts";
-import type { Clock, ConfigurationMember, WorkRequest, WorkResponse } from "../../base/index.ts";
+import { limitError, ProglogError, reported, Semaphore } from "../../base/index.ts";
+import type {
+  Clock,
+  ConfigurationMember,
+  Observer,
+  WorkRequest,
+  WorkResponse,
+} from "../../base/index.ts";
 import { isPoll } from "../../service/index.ts";
 import type { WorkControl } from "../../service/index.ts";
 import type { PeerCalls } from "../../transport/index.ts";
@@ -21,40 +27,9 @@ import * as limits from "../limits.ts";
 const WHOLE = 0;
 const IN_PIECES = 1;
 
-/** A limited amount of running work. Further work waits in its order. */
-class Window {
-  readonly #waiting = new Deque<{ readonly units: number; readonly start: () => void }>();
-  #free: number;
-
-  constructor(units: number) {
-    this.#free = units;
-  }
-
-  async run<T>(units: number, work: () => Promise<T>): Promise<T> {
-    if (this.#waiting.length === 0 && units <= this.#free) this.#free -= units;
-    else if (this.#waiting.length >= limits.forwardedWorkWaitingMax) throw busy();
-    else await new Promise<void>((start) => this.#waiting.push({ units, start }));
-    try {
-      return await work();
-    } finally {
-      this.#free += units;
-      this.#admit();
-    }
-  }
-
-  #admit(): void {
-    for (let next = this.#waiting.peek(); next !== undefined; next = this.#waiting.peek()) {
-      if (next.units > this.#free) return;
-      this.#waiting.shift();
-      this.#free -= next.units;
-      next.start();
-    }
-  }
-}
-
 function busy(): ProglogError {
   const message = "too many calls of workers wait for the leader: retry later, or call the leader";
-  return new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
+  return limitError("consumer_calls", message, { notAppended: true });
 }
 
 /** The leader, and a signal that is aborted soon after another one is known. */
@@ -66,10 +41,12 @@ export interface WorkLeader {
 /** The follower's side. */
 export class WorkSender {
   readonly #calls: Pick<PeerCalls, "call">;
-  readonly #requests = new Window(limits.forwardedWorkCallsMax);
-  readonly #pieces = new Window(limits.forwardedWorkPiecesMax);
+  readonly #observer: Observer;
+  readonly #requests = new Semaphore(limits.forwardedWorkCallsMax);
+  readonly #pieces = new Semaphore(limits.forwardedWorkPiecesMax);
 
-  constructor(calls: Pick<PeerCalls, "call">) {
+  constructor(calls: Pick<PeerCalls, "call">, observer: Observer) {
+    this.#observer = observer;
     this.#calls = calls;
   }
 
@@ -77,22 +54,30 @@ export class WorkSender {
    * `leaderNow` is called when it is the turn of the call, and throws if it should not be sent any more. A call that
    * was sent is not cancelled with its client, because only its answer names the leases to give back.
    */
-  send(request: WorkRequest, subject: string, leaderNow: () => WorkLeader): Promise<WorkResponse> {
+  async send(
+    request: WorkRequest,
+    subject: string,
+    leaderNow: () => WorkLeader,
+  ): Promise<WorkResponse> {
+    if (!this.#requests.mayWait(subject, limits.forwardedWorkWaitingMax)) {
+      throw reported(this.#observer, busy(), subject);
+    }
     const name = Buffer.from(subject);
     const head = Buffer.alloc(2);
     head.writeUInt16LE(name.length);
     const payload = Buffer.concat([head, name, encodeWorkRequest(request)]);
     const units = Math.ceil(payload.length / limits.forwardedWorkCallBytes);
-    return this.#requests.run(Math.min(units, limits.forwardedWorkCallsMax), async () => {
+    const exchange = async (): Promise<WorkResponse> => {
       const leader = leaderNow();
       const reply = await this.#call(leader, "work", payload);
       if (reply[0] === WHOLE) return decodeWorkResponse(reply.subarray(1));
-      return decodeWorkResponse(await this.#fetch(leader, reply));
-    });
+      return decodeWorkResponse(await this.#fetch(leader, reply, subject));
+    };
+    return this.#requests.run(exchange, subject, Math.min(units, limits.forwardedWorkCallsMax));
   }
 
-  #fetch(leader: WorkLeader, reply: Buffer): Promise<Buffer> {
-    return this.#pieces.run(1, async () => {
+  #fetch(leader: WorkLeader, reply: Buffer, subject: string): Promise<Buffer> {
+    return this.#pieces.run(async () => {
       const ticket = reply.readUInt32LE(1);
       const length = reply.readUInt32LE(5);
       const pieces: Buffer[] = [];
@@ -107,7 +92,7 @@ export class WorkSender {
         pieces.push(piece);
       }
       return Buffer.concat(pieces);
-    });
+    }, subject);
   }
 
   async #call(leader: WorkLeader, method: "work" | "workPiece", payload: Buffer): Promise<Buffer> {
@@ -141,11 +126,7 @@ export class WorkReceiver {
   constructor(calls: Pick<PeerCalls, "handle">, local: WorkControl, clock: Clock) {
     this.#local = local;
     this.#clock = clock;
-    calls.handle("work", (payload, { clusterId, name, replicaId }) => {
-      if (clusterId !== "") return this.#answer(asBuffer(payload), replicaId);
-      const text = `${name} has not joined a cluster, so it cannot forward calls of workers`;
-      throw new ProglogError("PERMISSION_DENIED", text, { notAppended: true });
-    });
+    calls.handle("work", (payload, { replicaId }) => this.#answer(asBuffer(payload), replicaId));
     calls.handle("workPiece", (payload, { replicaId }) =>
       this.#piece(asBuffer(payload), replicaId),
     );

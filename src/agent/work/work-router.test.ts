@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import { CONSUMERS_TOPIC, ProglogError } from "../../base/index.ts";
+import { CONSUMERS_TOPIC, ProglogError, silentObserver } from "../../base/index.ts";
 import type { WorkRequest, WorkResponse } from "../../base/index.ts";
 import type { PeerHandler, PeerIdentity } from "../../transport/index.ts";
 import * as limits from "../limits.ts";
@@ -115,6 +115,7 @@ test("one subject cannot take all places for polls on a follower", () => {
   const polls = new HeldPolls(
     { named: () => undefined, partition: () => undefined },
     new ManualClock(),
+    silentObserver,
   );
   const first = polls.enter(POLL, "alice");
   const fill = (): void => {
@@ -149,6 +150,10 @@ test("few calls are at the leader at a time, and a long answer arrives in pieces
   const value = Buffer.alloc(2.5 * limits.forwardedWorkPieceBytes, "abc");
   leader.values.push(value);
   const calls = Array.from({ length: 100 }, () => follower.work({ ...POLL, waitMs: 0 }, ALICE));
+  await after(0);
+  assert.equal(leader.asked.length, 0.75 * limits.forwardedWorkCallsMax);
+  const bob = { subject: "bob" };
+  calls.push(...Array.from({ length: 100 }, () => follower.work({ ...POLL, waitMs: 0 }, bob)));
   await after(0);
   assert.equal(leader.asked.length, limits.forwardedWorkCallsMax);
   answer();

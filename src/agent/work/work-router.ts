@@ -4,10 +4,11 @@ import {
   CONSUMERS_TOPIC,
   isInternalName,
   ProglogError,
+  silentObserver,
 } from "../../base/index.ts";
-import type { Clock, WorkRequest, WorkResponse } from "../../base/index.ts";
+import type { Clock, Observer, WorkRequest, WorkResponse } from "../../base/index.ts";
 import { checkWorkRequest } from "../../consumers/index.ts";
-import { needsUpgrade } from "../../replica/index.ts";
+import { LeaderWait, needsUpgrade } from "../../replica/index.ts";
 import type { AppendGate, OlderServers, Replica } from "../../replica/index.ts";
 import { isPoll } from "../../service/index.ts";
 import type { Topics, WorkCaller, WorkControl } from "../../service/index.ts";
@@ -28,6 +29,7 @@ export interface WorkRouterDeps {
   readonly appendDrain: AppendGate;
   readonly olderServers: OlderServers;
   readonly clock: Clock;
+  readonly observer?: Observer | undefined;
 }
 
 /** Brings the calls of this server's workers to the leader, also if that changes while they wait. */
@@ -37,23 +39,19 @@ export class WorkRouter implements WorkControl {
   readonly #receiver: WorkReceiver;
   readonly #polls: HeldPolls;
   readonly #unsubscribe: () => void;
-  /** The calls that wait for a leader. */
-  readonly #paused = new Set<() => void>();
+  readonly #wait: LeaderWait;
   /** The last known leader, unless it is this server. */
   #leader: (WorkLeader & { readonly replace: () => void }) | undefined;
 
   constructor(deps: WorkRouterDeps) {
     this.#deps = deps;
-    const { calls, topics, clock, replica } = deps;
-    this.#sender = new WorkSender(calls);
+    const { calls, topics, clock, replica, observer = silentObserver } = deps;
+    this.#sender = new WorkSender(calls, observer);
     const local: WorkControl = { work: (request, caller) => this.#decide(request, caller) };
     this.#receiver = new WorkReceiver(calls, local, clock);
-    this.#polls = new HeldPolls(topics, clock);
-    this.#unsubscribe = replica.onChange(() => {
-      this.#followLeader();
-      if (!replica.decides && replica.leader === undefined) return;
-      for (const resume of this.#paused) resume();
-    });
+    this.#polls = new HeldPolls(topics, clock, observer);
+    this.#wait = new LeaderWait(replica, clock);
+    this.#unsubscribe = replica.onChange(() => this.#followLeader());
   }
 
   async work(request: WorkRequest, caller: WorkCaller): Promise<WorkResponse> {
@@ -90,7 +88,8 @@ export class WorkRouter implements WorkControl {
         } catch (caught) {
           failsAtMs ??= clock.monotonic() + limits.workLeaderWaitMs;
           if (!mayRepeat(request, caught) || clock.monotonic() >= failsAtMs) throw caught;
-          await this.#pause(signal);
+          // Also without a change, because a connection may be back.
+          await this.#wait.moved(this.#wait.changes, limits.pollRepeatMs, signal);
           if (poll?.isEnded === true) throw caught;
         }
         signal?.throwIfAborted();
@@ -152,22 +151,6 @@ export class WorkRouter implements WorkControl {
       replace: () => controller.abort(),
     };
     this.#polls.wake(decides ? Infinity : 1);
-  }
-
-  /** Until the next change with a known leader, or for a short time, after which a connection may be back. */
-  #pause(signal: AbortSignal | undefined): Promise<void> {
-    if (signal?.aborted === true) return Promise.resolve();
-    return new Promise((resolve) => {
-      const resume = (): void => {
-        cancel();
-        signal?.removeEventListener("abort", resume);
-        this.#paused.delete(resume);
-        resolve();
-      };
-      const cancel = this.#deps.clock.after(limits.pollRepeatMs, resume);
-      signal?.addEventListener("abort", resume);
-      this.#paused.add(resume);
-    });
   }
 }
 

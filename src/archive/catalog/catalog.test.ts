@@ -86,11 +86,11 @@ describe("head", () => {
     const erasures = [{ topicId: 2, partition: 3, from: 4, to: 5, index: 2 ** 40 }];
     const full = { ...head, erasures, tails: [{ epoch: 1, end: 9 }, ...head.tails] };
     const bytes = encodeHead(full);
-    assert.deepEqual(decodeHead(bytes, "here"), full);
+    assert.deepEqual(decodeHead(bytes, { location: "here" }), full);
     for (let at = 0; at < bytes.length; at++) {
       const changed = bytes.with(at, (bytes[at] ?? 0) ^ 1);
       for (const wrong of [changed, bytes.subarray(0, at)])
-        assert.throws(() => decodeHead(wrong, "here"), { code: "DATA_LOSS" });
+        assert.throws(() => decodeHead(wrong, { location: "here" }), { code: "DATA_LOSS" });
     }
   });
 
@@ -99,7 +99,7 @@ describe("head", () => {
     for (const at of [8, 48, 52]) {
       const bytes = encodeHead(head).with(at, 99);
       putU32(bytes, 4, crc32(bytes.subarray(8, 96)));
-      assert.throws(() => decodeHead(bytes, "here"), { code: "UNSUPPORTED_FORMAT" });
+      assert.throws(() => decodeHead(bytes, { location: "here" }), { code: "UNSUPPORTED_FORMAT" });
     }
     const erasure = { topicId: 2, partition: 3, from: 4, to: 5, index: 6 };
     const erasures = Array.from({ length: 120_000 }, () => erasure);
@@ -119,6 +119,26 @@ describe("a view", () => {
       });
       assert.equal((await readArchive(store))?.nextIndex, 10, String(request));
     }
+  });
+
+  test("has no gap if listings in another order miss uploads, and show later ones", async () => {
+    const writer = await begun(orders(20));
+    const reader = new MemoryStore(writer.store.objects);
+    reader.pageKeysMax = 1;
+    // Objects with an even last digit come first, so a listing is past them when it reaches the others.
+    reader.sortKeyOf = (key) => `${Number(key.at(-1)) % 2} ${key}`;
+    await writer.tail(9, 9);
+    await writer.tail(10, 10);
+    const uploads = [11, 13];
+    reader.intercept = async ({ method }, carryOut) => {
+      const answer = carryOut();
+      const isAtOdd = method === "list" && JSON.stringify(answer).includes("8-0000000000000009");
+      const first = isAtOdd ? uploads.shift() : undefined;
+      if (first !== undefined)
+        for (const index of [first, first + 1]) await writer.tail(index, index);
+      return answer;
+    };
+    assert.equal((await readArchive(reader))?.nextIndex, 15);
   });
 
   test("is never shorter because a page, a tail object or head is lost", async () => {
@@ -254,6 +274,36 @@ describe("a rebuilt head", () => {
     const shorter = (await serverOf(orders(2))).source();
     await assert.rejects(Writer.claiming(store, shorter), /does not continue/);
     assert.equal((await Writer.claiming(store, source)).catalog.head.owner, "one");
+  });
+
+  test("leaves out damaged packs, and does not hide that the last one is among them", async () => {
+    const program = orders(60);
+    program.erase(ORDERS, 3, 4);
+    const source = (await serverOf(orders(60, program))).source();
+    const whole = new MemoryStore();
+    await runBackup({ store: whole, source });
+    const { packs } = await viewOf(whole);
+    const erasing = packs.find(({ erasureCount }) => erasureCount > 0) ?? assert.fail();
+    for (const [row, at] of [
+      [packs[1], -1],
+      [erasing, 0],
+      [packs.at(-1), -1],
+    ] as const) {
+      const key = keyOf(row ?? assert.fail());
+      const store = whole.copy();
+      const bytes = store.objects.get(key) ?? assert.fail();
+      store.objects.set(key, bytes.with(at, (bytes.at(at) ?? 0) ^ 1));
+      store.objects.delete("head");
+      const leftOut: string[] = [];
+      await rebuildHead({ store, onLeftOut: (each) => leftOut.push(each) });
+      const view = await viewOf(store);
+      assert.deepEqual([leftOut, view.packs], [[key], packs.filter((each) => each !== row)]);
+      await assertRestores(store, program, 10);
+      if (row !== packs.at(-1)) continue;
+      await assert.rejects(assertRestores(store, program), /run the backup again/);
+      await runBackup({ store, source });
+      await assertRestores(store, program);
+    }
   });
 
   test("prefers a rewritten pack, and makes erasures pending again", async () => {

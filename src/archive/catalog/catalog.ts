@@ -1,15 +1,17 @@
-import { ProglogError, randomId, Semaphore } from "../../base/index.ts";
-import type { Random } from "../../base/index.ts";
+import { ProglogError, randomId, Semaphore, systemClock, systemRandom } from "../../base/index.ts";
+import type { Clock, Random } from "../../base/index.ts";
+import * as limits from "../limits.ts";
 import type { Pack } from "../packs/pack.ts";
 import { keyOf } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
 import { isMissingObject } from "../packs/stored.ts";
 import { bodyOf } from "../stores/body.ts";
-import type { ObjectStore } from "../stores/object-store.ts";
+import type { ObjectStore, Retry } from "../stores/object-store.ts";
+import { retrying, retryingStore } from "../stores/retry.ts";
+import type { RetryingStoreOptions } from "../stores/retry.ts";
 import { encodeHead, HEAD_KEY, readHead, readHeadSummary } from "./head.ts";
 import type { ArchiveKind, Head } from "./head.ts";
 import { pageKey } from "./keys.ts";
-import * as limits from "./limits.ts";
 import { newPage, paginate } from "./pages.ts";
 import type { Page } from "./pages.ts";
 
@@ -17,9 +19,35 @@ export interface CatalogPorts {
   readonly store: ObjectStore;
   readonly random: Random;
   readonly signal?: AbortSignal | undefined;
-  /** Runs a step that may be repeated. A command repeats it; a server fails, and begins again. */
-  readonly retry: <T>(step: () => Promise<T>) => Promise<T>;
+  /** Runs a step that may be repeated. A server gives up sooner than a command, and begins again. */
+  readonly retry: Retry;
   readonly pageRowsMax?: number | undefined;
+}
+
+/** What a command needs to read or change an archive. */
+export interface CommandOptions {
+  readonly store: ObjectStore;
+  readonly clock?: Clock | undefined;
+  readonly random?: Random | undefined;
+  readonly signal?: AbortSignal | undefined;
+  /** Called before each wait for a store or a server that does not answer. */
+  readonly onRetry?: ((error: ProglogError, waitMs: number) => void) | undefined;
+  /** Default: `commandRetriesMsMax`. */
+  readonly giveUpAfterMs?: number | undefined;
+}
+
+export function commandPorts(
+  options: CommandOptions & Pick<RetryingStoreOptions, "sharesProgress">,
+): CatalogPorts {
+  const { store, signal, onRetry, clock = systemClock, random = systemRandom } = options;
+  const { giveUpAfterMs = limits.commandRetriesMsMax, sharesProgress } = options;
+  const retries = { clock, random, signal, onRetry, giveUpAfterMs };
+  return {
+    store: retryingStore(store, { ...retries, sharesProgress }),
+    random,
+    signal,
+    retry: (step) => retrying(step, retries),
+  };
 }
 
 export interface CatalogState {
@@ -93,6 +121,16 @@ export class Catalog {
 
   get packs(): readonly Row[] {
     return this.#state.packs;
+  }
+
+  get pages(): readonly Page[] {
+    return this.#state.pages;
+  }
+
+  /** Stores a lost page again. Its bytes are the same as before. */
+  async restorePage({ link, rows }: Page): Promise<void> {
+    const { store, retry, signal } = this.ports;
+    await retry(() => store.put(pageKey(link), bodyOf(newPage(rows, link).bytes), { signal }));
   }
 
   /** Stores a pack under a new name. Call `release` when `update` has listed it, or never will. */

@@ -5,20 +5,22 @@
  * 2. It raises the epoch in `head`. From then on, no upload of a former writer counts as archived.
  * 3. It reads and checks again, and stores where the tail of the former writers ends.
  */
-import { printable, ProglogError } from "../../base/index.ts";
+import { hasCode, misconfigured, printable, ProglogError } from "../../base/index.ts";
 import type { Cursor } from "../../log/index.ts";
-import { isSameCursor } from "../packs/row.ts";
+import * as limits from "../limits.ts";
+import { isSameCursor, keyOf, PACK_PREFIX } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
-import { readRow } from "../packs/stored.ts";
+import { isMissingObject, readRow } from "../packs/stored.ts";
+import { commandText, rebuildSteps } from "../stores/advice.ts";
+import type { Place } from "../stores/advice.ts";
 import { checkConditions } from "../stores/conditions.ts";
-import type { ObjectStore } from "../stores/object-store.ts";
-import { Catalog, deposed, emptyState, isDeposed } from "./catalog.ts";
-import type { CatalogPorts } from "./catalog.ts";
-import { commandPorts } from "./command.ts";
-import type { CommandOptions } from "./command.ts";
-import { isIncomplete, NO_OWNER } from "./head.ts";
-import type { ArchiveKind, Head } from "./head.ts";
-import * as limits from "./limits.ts";
+import { Catalog, commandPorts, deposed, emptyState, isDeposed } from "./catalog.ts";
+import type { CatalogPorts, CatalogState, CommandOptions } from "./catalog.ts";
+import { HEAD_KEY, isIncomplete, NO_OWNER } from "./head.ts";
+import type { ArchiveKind, Head, HeadSummary } from "./head.ts";
+import { asTail, nameInKey } from "./keys.ts";
+import type { ListedTail } from "./keys.ts";
 import type { TailChain } from "./tail.ts";
 import { noArchive, readArchive, withListing } from "./view.ts";
 import type { ArchiveView, Listing } from "./view.ts";
@@ -36,6 +38,8 @@ export interface ClaimRequest {
   readonly allowsGap: boolean;
   /** Whether the archive may have another owner. It must exist then. */
   readonly isTakeOver?: boolean;
+  /** For a server: it begins anew in a place that an operator has emptied, despite its own late uploads. */
+  readonly beginsAnew?: { readonly former: FormerArchive | undefined };
 }
 
 export interface Claimed {
@@ -64,28 +68,66 @@ export async function claim(ports: CatalogPorts, request: ClaimRequest): Promise
   }
 }
 
+/** The first step of a claim, which changes nothing. Throws like `claim`. */
+export function inspectForClaim(ports: CatalogPorts, request: ClaimRequest): Promise<Inspected> {
+  const { log, beginsAnew } = request;
+  return ports.retry(async () => {
+    try {
+      return await inspect(ports, request, (head) => checkOwner(ports.store, head, request));
+    } catch (error) {
+      const isHeadless = error instanceof ProglogError && error.details["reason"] === "headless";
+      if (!isHeadless || log === undefined || beginsAnew === undefined) throw error;
+      const usedEpoch = await epochOfRemains(ports, log, beginsAnew.former);
+      return { usedEpoch, commitIndex: await compare(ports, request, {}) };
+    }
+  });
+}
+
+async function inspect(
+  ports: CatalogPorts,
+  request: ClaimRequest,
+  admit: (head: Head) => void,
+): Promise<Inspected> {
+  const { store, signal } = ports;
+  const found = await withListing(store, { signal, admit }, async (listing) => {
+    return { listing, end: (await lastRow(ports, request, listing))?.after };
+  });
+  return { ...found, commitIndex: await compare(ports, request, found ?? {}) };
+}
+
+/** With a log, damaged tail objects are skipped: its writer can replace them only after the claim. */
+async function lastRow(
+  { store, signal }: CatalogPorts,
+  { log }: ClaimRequest,
+  { packs, chain }: Listing,
+): Promise<Row | undefined> {
+  for (const object of chain.objects.toReversed()) {
+    const read = (): Promise<Row> => readRow(store, object, { signal });
+    const unlessDamaged = (error: unknown): undefined => {
+      if (!hasCode(error, "DATA_LOSS") || isMissingObject(error) || log === undefined) throw error;
+    };
+    // The first download may have been spoilt on its way.
+    const row = (await read().catch(unlessDamaged)) ?? (await read().catch(unlessDamaged));
+    if (row !== undefined) return row;
+  }
+  return packs.at(-1);
+}
+
 async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Claimed> {
-  const { store, random, signal, retry } = ports;
+  const { store, random, retry } = ports;
   const { kind, owner } = request;
-  const inspect = async (admit: (head: Head) => void): Promise<Inspected> => {
-    const found = await withListing(store, { signal, admit }, async (listing) => {
-      const last = listing.chain.objects.at(-1);
-      const row =
-        last === undefined ? listing.packs.at(-1) : await readRow(store, last, { signal });
-      return { listing, end: row?.after };
-    });
-    return { ...found, commitIndex: await compare(ports, request, found ?? {}) };
-  };
-  const first = await retry(() => inspect((head) => checkOwner(store, head, request)));
+  const first = await inspectForClaim(ports, request);
   if (first.listing === undefined && request.isTakeOver === true) throw noArchive(store);
   const state = first.listing ?? emptyState(kind, owner, random);
   const nextIndex = first.listing?.chain.nextIndex ?? 0;
   const isPart = nextIndex > 0 && isIncomplete(state.head, nextIndex);
   if (isPart && request.log === undefined)
-    throw firstUploadUnfinished(store, state.head, nextIndex);
+    throw firstUploadUnfinished(store, { head: state.head, nextIndex });
   const isFirstUpload = kind === "continuous" && (nextIndex === 0 || isPart);
   const catalog = new Catalog(ports, state, first.listing?.version);
-  const epoch = state.head.epoch + 1;
+  // Late uploads and deletions for an archive that was here before must not meet the new one's names.
+  const formerEpoch = first.listing ? 0 : (request.beginsAnew?.former?.head.epoch ?? 0);
+  const epoch = Math.max(state.head.epoch, first.usedEpoch ?? 0, formerEpoch) + 1;
   const own = kind === "continuous" ? [{ epoch, end: Infinity }] : [];
   // A restore must still see that the former owner had entries which the archive lacks.
   const goalIndex = request.log === undefined ? state.head.goalIndex : first.commitIndex;
@@ -96,7 +138,7 @@ async function claimOnce(ports: CatalogPorts, request: ClaimRequest): Promise<Cl
   if (state.head.tails.some(({ end }) => end === Infinity)) {
     // The former writer may have counted an upload between the first listing and the new epoch.
     last = await retry(() =>
-      inspect(({ token }) => {
+      inspect(ports, request, ({ token }) => {
         if (token !== catalog.head.token) throw deposed(store);
       }),
     );
@@ -112,36 +154,43 @@ const NO_TAIL: TailChain = { objects: [], epochs: [], nextIndex: 0, missingIndex
 interface Inspected {
   readonly listing?: Listing;
   readonly end?: Cursor | undefined;
+  /** The highest epoch of the objects in a place without `head`. */
+  readonly usedEpoch?: number;
   /** Of the log, after the archive was read. */
   readonly commitIndex: number;
 }
 
-function firstUploadUnfinished(
-  { location }: ObjectStore,
-  head: Head,
-  nextIndex: number,
+/** `lastExact` is the last index that can be restored, if one is known. */
+export function firstUploadUnfinished(
+  place: Place,
+  { head, nextIndex }: Pick<ArchiveView, "head" | "nextIndex">,
+  lastExact?: number,
 ): ProglogError {
-  return new ProglogError(
-    "CONFIGURATION",
-    `the first upload to ${location} ends at index ${nextIndex - 1} of ${head.goalIndex}, so it is not a whole copy. ` +
-      `Let its server finish it. If that is lost, use "proglog restore --to-index", and another location for the archive`,
+  const flags = `--data-dir DIRECTORY --to-index ${lastExact ?? 0}`;
+  const restore =
+    lastExact === undefined ? "" : `run ${commandText("restore", place, flags)}, and `;
+  return misconfigured(
+    `the first upload to ${place.location} ends at index ${nextIndex - 1} of ${head.goalIndex}, so it is not a whole copy. ` +
+      `Let its server finish it. If that is lost, ${restore}use another location for the archive`,
   );
 }
 
-function checkOwner({ location }: ObjectStore, head: Head, request: ClaimRequest): void {
+/** Throws `CONFIGURATION` if the archive is of another kind, or of another cluster. */
+export function checkOwner(place: Place, head: HeadSummary, request: ClaimRequest): void {
+  const { location } = place;
   if (head.owner === NO_OWNER) return;
   if (head.kind !== request.kind) {
     const message =
       head.kind === "backup"
         ? `${location} has backups, so a server cannot use it as its archive. Use another location`
         : `${location} is the continuous archive of a cluster, so it cannot take a backup. Use another location`;
-    throw new ProglogError("CONFIGURATION", message);
+    throw misconfigured(message);
   }
   if (head.owner === request.owner || request.isTakeOver === true) return;
   const advice =
     head.kind === "backup"
       ? "Use another location"
-      : `Use another location. After "proglog cluster recover", run "proglog archive take-over"`;
+      : `Use another location. If this cluster was made by "proglog cluster recover", stop its server and run ${commandText("archive take-over", place, "--data-dir DIRECTORY")}`;
   throw new ProglogError(
     "CONFIGURATION",
     `${location} belongs to the cluster ${printable(head.owner)}, and this cluster is ${printable(request.owner)}. ${advice}`,
@@ -156,13 +205,16 @@ async function compare(
   { listing, end }: Omit<Inspected, "commitIndex">,
 ): Promise<number> {
   if (log === undefined) return 0;
-  // After the listing, so that the log has every entry that any leader of its cluster has archived.
+  // The barrier follows the listing, so the log has every entry that any leader of its cluster has archived.
   const { firstIndex, commitIndex } = await log.barrier(signal);
   if (listing === undefined || end === undefined) return commitIndex;
   const diverged = (why: string): ProglogError =>
     new ProglogError(
       "CONFIGURATION",
-      `this log does not continue the archive ${store.location}: ${why}. Restore from the archive, or use another location`,
+      // Neither side can tell the original from the copy, so the advice must destroy neither.
+      `this log does not continue the archive ${store.location}: ${why}. ` +
+        "Another server with this cluster's id has written there, perhaps from a copy of a data directory, or this log is an older copy. " +
+        "Both can have records that the other lacks, so keep the data directory. To continue with this log, use another location",
       { details: { reason: "diverged" } },
     );
   const lastIndex = listing.chain.nextIndex - 1;
@@ -198,9 +250,9 @@ export interface TakeOverOptions extends CommandOptions {
  */
 export async function takeOver(options: TakeOverOptions): Promise<ArchiveView> {
   const ports = commandPorts(options);
-  const { store, random, signal, retry } = ports;
+  const { store, signal, retry } = ports;
   const { owner, log } = options;
-  await retry(() => checkConditions(store, { signal, random }));
+  await checkConditions(store, ports);
   const request = { kind: "continuous", owner, log, allowsGap: false, isTakeOver: true } as const;
   const { catalog } = await claim(ports, request);
   const view = await retry(() => readArchive(store, { signal }));
@@ -226,4 +278,49 @@ export async function takeOverForStart(options: StartOptions): Promise<ArchiveVi
   if (found.nextIndex > 0) await options.check?.(found);
   const view = await takeOver(options);
   return view.nextIndex > 0 ? view : undefined;
+}
+
+/** The archive as this process wrote it last. */
+export type FormerArchive = Pick<CatalogState, "head" | "packs">;
+
+/**
+ * A writer that runs while an operator empties its archive leaves objects there, and no `head`. They must
+ * not keep it from beginning anew. A place that has lost only its `head` must stay as it is, for a rebuild.
+ *
+ * Returns the highest epoch of such remains. A new archive continues after it, so that its sweep deletes
+ * them. Throws `DATA_LOSS` if a pack may have been listed, or if the tail is that of another log.
+ */
+async function epochOfRemains(
+  { store, signal }: CatalogPorts,
+  log: ComparedLog,
+  former: FormerArchive | undefined,
+): Promise<number> {
+  const refusal = (what: string, advice: string): ProglogError =>
+    new ProglogError("DATA_LOSS", `${store.location} has ${what}, but no ${HEAD_KEY}. ${advice}`, {
+      details: { key: HEAD_KEY, reason: "headless" },
+    });
+  const listed = new Set(former?.packs.map(keyOf));
+  let epoch = 0;
+  let newest: ListedTail | undefined;
+  for await (const object of store.list("", { signal })) {
+    const { key } = object;
+    const tail = asTail(object);
+    const name = tail ?? nameInKey(key);
+    if (name === undefined) continue;
+    if (key.startsWith(PACK_PREFIX) && (name.epoch !== former?.head.epoch || listed.has(key))) {
+      const rebuild = rebuildSteps(store, { hasHead: false });
+      throw refusal("packs", `To keep them, ${rebuild}. To begin anew, delete all objects there`);
+    }
+    epoch = Math.max(epoch, name.epoch);
+    if (key > (newest?.key ?? "")) newest = tail ?? newest;
+  }
+  if (newest === undefined || newest.epoch === former?.head.epoch) return epoch;
+  const { after } = await readRow(store, newest, { signal });
+  await log.barrier(signal);
+  const cursor = await log.cursorAt(after.index, signal);
+  if (cursor !== undefined && isSameCursor(cursor, after)) return epoch;
+  throw refusal(
+    "tail objects that this log lacks",
+    "They cannot be restored without packs. Delete them, or use another location",
+  );
 }

@@ -13,11 +13,14 @@ import {
 } from "../../base/index.ts";
 import { checkFeatureLevel } from "../../log/index.ts";
 import type { KnownErasure } from "../../log/index.ts";
+import * as limits from "../limits.ts";
 import { decodeRow, encodeRow } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
 import type { ReadableStore } from "../packs/stored.ts";
-import type { CallOptions, StoredObject } from "../stores/object-store.ts";
-import * as limits from "./limits.ts";
+import { rebuildSteps } from "../stores/advice.ts";
+import type { Place } from "../stores/advice.ts";
+import { bytesOf } from "../stores/body.ts";
+import type { CallOptions } from "../stores/object-store.ts";
 
 export const HEAD_KEY = "head";
 
@@ -160,25 +163,34 @@ function encodeRest({ goalIndex, pages, rows, tails, erasures }: Head): Uint8Arr
   return fields.finishAsView();
 }
 
-function damaged(location: string, why: string): ProglogError {
+function damaged(place: Place, why: string): ProglogError {
   return new ProglogError(
     "DATA_LOSS",
-    `${HEAD_KEY} in the archive ${location} is damaged: it ${why}. Delete it, then run "proglog archive verify --rebuild"`,
+    `${HEAD_KEY} in the archive ${place.location} is damaged: it ${why}. To write it again, ${rebuildSteps(place, { hasHead: true })}`,
     { details: { key: HEAD_KEY } },
   );
 }
 
-function decodeSummary(bytes: Uint8Array, location: string): HeadSummary {
-  if (bytes.length < SUMMARY_BYTES) throw damaged(location, "is truncated");
-  const checksum = crc32(bytes.subarray(AT.version, SUMMARY_BYTES));
-  if (getU32(bytes, 0) !== MAGIC || getU32(bytes, AT.summaryChecksum) !== checksum)
-    throw damaged(location, "has a wrong checksum");
+function hasSummary(bytes: Uint8Array): boolean {
+  if (bytes.length < SUMMARY_BYTES || getU32(bytes, 0) !== MAGIC) return false;
+  return getU32(bytes, AT.summaryChecksum) === crc32(bytes.subarray(AT.version, SUMMARY_BYTES));
+}
+
+/** Undefined if the bytes are damaged, or of another version. */
+export function epochOfHead(bytes: Uint8Array): number | undefined {
+  const isKnown = hasSummary(bytes) && getU32(bytes, AT.version) === VERSION;
+  return isKnown ? getU64(bytes, AT.epoch) : undefined;
+}
+
+function decodeSummary(bytes: Uint8Array, place: Place): HeadSummary {
+  if (bytes.length < SUMMARY_BYTES) throw damaged(place, "is truncated");
+  if (!hasSummary(bytes)) throw damaged(place, "has a wrong checksum");
   const version = getU32(bytes, AT.version);
   const kind = KINDS[bytes[AT.kind] as number];
   if (version !== VERSION || kind === undefined) {
     throw new ProglogError(
       "UNSUPPORTED_FORMAT",
-      `the archive ${location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
+      `the archive ${place.location} has version ${version} and kind ${bytes[AT.kind] ?? 0}, which this version of proglog does not support: use a newer one`,
     );
   }
   const featureLevel = getU32(bytes, AT.featureLevel);
@@ -196,12 +208,11 @@ function decodeSummary(bytes: Uint8Array, location: string): HeadSummary {
 }
 
 /** Throws `DATA_LOSS` or `UNSUPPORTED_FORMAT`. */
-export function decodeHead(bytes: Uint8Array, location: string): Head {
-  const summary = decodeSummary(bytes, location);
+export function decodeHead(bytes: Uint8Array, place: Place): Head {
+  const summary = decodeSummary(bytes, place);
   const rest = bytes.subarray(SUMMARY_BYTES);
-  if (crc32(rest) !== getU32(bytes, AT.restChecksum))
-    throw damaged(location, "has a wrong checksum");
-  const fields = new FieldReader(rest, (why) => damaged(location, why));
+  if (crc32(rest) !== getU32(bytes, AT.restChecksum)) throw damaged(place, "has a wrong checksum");
+  const fields = new FieldReader(rest, (why) => damaged(place, why));
   const list = <T>(read: () => T): T[] => {
     const items: T[] = [];
     for (let left = fields.u32(); left > 0; left--) items.push(read());
@@ -217,7 +228,7 @@ export function decodeHead(bytes: Uint8Array, location: string): Head {
   }));
   const rows = list(() => {
     const row = decodeRow(fields.bytesAsView());
-    if (row === undefined) throw damaged(location, "has an invalid row");
+    if (row === undefined) throw damaged(place, "has an invalid row");
     return row;
   });
   const tails = list(() => ({ epoch: fields.u64(), end: fields.u64() || Infinity }));
@@ -233,21 +244,6 @@ export function decodeHead(bytes: Uint8Array, location: string): Head {
   return { ...summary, goalIndex, isFirstUpload, pages, rows, tails, erasures };
 }
 
-/** The bytes of an object; undefined if it has more than `bytesMax`. */
-export async function bytesOf(
-  { chunks }: StoredObject,
-  bytesMax: number,
-): Promise<Uint8Array | undefined> {
-  const all: Uint8Array[] = [];
-  let length = 0;
-  for await (const chunk of chunks) {
-    length += chunk.length;
-    if (length > bytesMax) return undefined;
-    all.push(chunk);
-  }
-  return concatBytes(all);
-}
-
 /** Undefined if there is no `head`. */
 export async function readHead(
   store: ReadableStore,
@@ -256,8 +252,8 @@ export async function readHead(
   const object = await store.get(HEAD_KEY, { signal });
   if (object === undefined) return undefined;
   const bytes = await bytesOf(object, limits.headBytesMax);
-  if (bytes === undefined) throw damaged(store.location, "is too large");
-  return { head: decodeHead(bytes, store.location), version: object.version };
+  if (bytes === undefined) throw damaged(store, "is too large");
+  return { head: decodeHead(bytes, store), version: object.version };
 }
 
 export async function readHeadSummary(
@@ -267,5 +263,5 @@ export async function readHeadSummary(
   const object = await store.get(HEAD_KEY, { range: { from: 0, to: SUMMARY_BYTES }, signal });
   if (object === undefined) return undefined;
   const bytes = await bytesOf(object, limits.headBytesMax);
-  return decodeSummary(bytes ?? new Uint8Array(0), store.location);
+  return decodeSummary(bytes ?? new Uint8Array(0), store);
 }

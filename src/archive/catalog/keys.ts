@@ -19,10 +19,19 @@ export function pageKey({ firstIndex, epoch, serial }: PageLink): string {
   return `${PAGE_PREFIX}${[firstIndex, epoch, serial].map(keyNumber).join("-")}`;
 }
 
+/** Some stores list in another order, such as the directory buckets of S3. */
+export function byKey(a: ListedObject, b: ListedObject): number {
+  return Number(a.key > b.key) - Number(a.key < b.key);
+}
+
 /** Undefined unless the key is that of a pack or a page. */
 export function nameInKey(key: string): RowName | undefined {
   const match = NUMBERED.exec(key);
   return match === null ? undefined : { epoch: Number(match[1]), serial: Number(match[2]) };
+}
+
+export function firstIndexOfPack(key: string): number {
+  return Number.parseInt(key.slice(PACK_PREFIX.length), 10);
 }
 
 /** Undefined unless the object is a tail object. */

@@ -4,8 +4,9 @@ import { concatBytes, ProglogError } from "../../base/index.ts";
 import { decodeRow, encodeRow, ROW_BYTES } from "../packs/row.ts";
 import type { Row, RowName } from "../packs/row.ts";
 import type { ReadableStore } from "../packs/stored.ts";
+import { rebuildSteps } from "../stores/advice.ts";
+import { bytesOf } from "../stores/body.ts";
 import type { CallOptions } from "../stores/object-store.ts";
-import { bytesOf } from "./head.ts";
 import type { PageLink } from "./head.ts";
 import { pageKey } from "./keys.ts";
 
@@ -23,7 +24,7 @@ export async function readPage(
   const lost = (what: string): ProglogError =>
     new ProglogError(
       "DATA_LOSS",
-      `${key} in the archive ${store.location} is ${what}. Delete head, then run "proglog archive verify --rebuild"`,
+      `${key} in the archive ${store.location} is ${what}. To write it again, ${rebuildSteps(store, { hasHead: true })}`,
       { details: { key } },
     );
   const object = await store.get(key, { signal });

@@ -5,60 +5,86 @@
 import { ProglogError } from "../../base/index.ts";
 import type { KnownErasure } from "../../log/index.ts";
 import { erasuresIn } from "../../log/index.ts";
-import { erasureTable } from "../packs/cleanup.ts";
-import { isSameCursor, PACK_PREFIX } from "../packs/row.ts";
+import * as limits from "../limits.ts";
+import { erasureTable, undefinedIfDamaged } from "../packs/cleanup.ts";
+import { isSameCursor, keyOf, PACK_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { readErasures, readRow, readSide } from "../packs/stored.ts";
 import type { ListedObject } from "../stores/object-store.ts";
-import { Catalog, emptyState } from "./catalog.ts";
-import type { CatalogPorts } from "./catalog.ts";
-import { commandPorts } from "./command.ts";
-import type { CommandOptions } from "./command.ts";
+import { Catalog, commandPorts, emptyState } from "./catalog.ts";
+import type { CatalogPorts, CommandOptions } from "./catalog.ts";
 import { NO_OWNER, readHead } from "./head.ts";
 import type { TailEpoch } from "./head.ts";
-import { nameInKey } from "./keys.ts";
+import { byKey, firstIndexOfPack, nameInKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
-import * as limits from "./limits.ts";
 import { chainOf, listTail } from "./tail.ts";
 import { inParallel, noArchive } from "./view.ts";
+
+export interface RebuildOptions extends CommandOptions {
+  /** Called for each damaged pack, once the new `head` is stored without it. */
+  readonly onLeftOut?: ((key: string) => void) | undefined;
+}
 
 /**
  * Returns false and changes nothing if there is a `head`. The new one has no owner, and all erasures in
  * the packs are pending again.
  */
-export async function rebuildHead(options: CommandOptions): Promise<boolean> {
+export async function rebuildHead(options: RebuildOptions): Promise<boolean> {
   const ports = commandPorts(options);
   const { store, random, signal, retry } = ports;
   if ((await retry(() => readHead(store, { signal }))) !== undefined) return false;
   const listed = await retry(() => listTail(store, { signal }));
-  const rows = await inParallel(await retry(() => listPacks(ports)), ports, (object) =>
-    retry(() => readRow(store, object, { signal })),
+  const objects = await retry(() => listPacks(ports));
+  if (objects.length === 0 && listed.length === 0) throw noArchive(store);
+  const damaged = new Set<string>();
+  const unlessDamaged: UnlessDamaged = async (key, read) => {
+    // The first download may have been spoilt on its way, and a sweep deletes what is left out.
+    const found =
+      (await retry(read).catch(undefinedIfDamaged)) ??
+      (await retry(read).catch(undefinedIfDamaged));
+    if (found === undefined) damaged.add(key);
+    return found;
+  };
+  const found = await inParallel(objects, ports, (object) =>
+    unlessDamaged(object.key, () => readRow(store, object, { signal })),
   );
-  if (rows.length === 0 && listed.length === 0) throw noArchive(store);
   const tails = tailEpochs(listed);
-  const packs = choosePacks(rows, listed, tails);
+  let packs: Row[];
+  let erasures: readonly KnownErasure[];
+  // Each repetition has fewer packs. An older copy can take the place of a damaged one.
+  do {
+    const rows = found.flatMap((row) => (row === undefined || damaged.has(keyOf(row)) ? [] : row));
+    packs = choosePacks(rows, listed, tails);
+    erasures = await erasuresOf(ports, packs, unlessDamaged);
+  } while (packs.some((row) => damaged.has(keyOf(row))));
   if (packs.length === 0) {
-    const message = `${store.location} has no packs, and its tail cannot be restored without them: use another archive`;
+    const message = `${store.location} has no intact pack, and nothing can be restored without one: use another archive`;
     throw new ProglogError("DATA_LOSS", message);
   }
-  const erasures = await erasuresOf(ports, packs);
-  const lastEpoch = [...rows, ...listed].reduce((last, { epoch }) => Math.max(last, epoch), 0);
+  const names = [...objects.flatMap(({ key }) => nameInKey(key) ?? []), ...listed];
+  const lastEpoch = names.reduce((last, { epoch }) => Math.max(last, epoch), 0);
+  // Without a damaged last pack, the archive must not look like a shorter one that is complete.
+  const goalIndex = [...damaged].reduce((last, key) => Math.max(last, firstIndexOfPack(key)), 0);
   const state = emptyState(listed.length > 0 ? "continuous" : "backup", NO_OWNER, random);
-  const head = { ...state.head, epoch: lastEpoch + limits.rebuildEpochsSkipped };
+  const head = { ...state.head, epoch: lastEpoch + limits.rebuildEpochsSkipped, goalIndex };
   await new Catalog(ports, { ...state, head }, undefined).update(() => ({
     packs,
     tails,
     erasures,
   }));
+  for (const key of [...damaged].sort()) options.onLeftOut?.(key);
   return true;
 }
+
+/** Reads from the pack with this key. Undefined if that is damaged. */
+type UnlessDamaged = <T>(key: string, read: () => Promise<T>) => Promise<T | undefined>;
 
 async function listPacks({ store, signal }: CatalogPorts): Promise<ListedObject[]> {
   const found: ListedObject[] = [];
   for await (const object of store.list(PACK_PREFIX, { signal })) {
     if (nameInKey(object.key) !== undefined) found.push(object);
   }
-  return found;
+  return found.sort(byKey);
 }
 
 /** A claim continues at the archive's end, so what earlier writers stored behind it did not count. */
@@ -104,14 +130,18 @@ function choosePacks(
 }
 
 async function erasuresOf(
-  { store, signal, retry }: CatalogPorts,
+  { store, signal }: CatalogPorts,
   packs: readonly Row[],
+  unlessDamaged: UnlessDamaged,
 ): Promise<readonly KnownErasure[]> {
   const found: (readonly KnownErasure[])[] = [];
   for (const [at, row] of packs.entries()) {
-    if (at > 0 && packs[at - 1]?.after.index !== row.before.index)
-      found.push(erasuresIn((await retry(() => readSide(store, row, { signal }))).state));
-    found.push(await retry(() => readErasures(store, row, { signal })));
+    const key = keyOf(row);
+    if (at > 0 && packs[at - 1]?.after.index !== row.before.index) {
+      const side = await unlessDamaged(key, () => readSide(store, row, { signal }));
+      if (side !== undefined) found.push(erasuresIn(side.state));
+    }
+    found.push((await unlessDamaged(key, () => readErasures(store, row, { signal }))) ?? []);
   }
   return erasureTable(found.flat()).all;
 }

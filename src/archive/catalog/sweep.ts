@@ -3,11 +3,11 @@
  * at any later time: names are never used again, and a later `head` lists no object of this epoch or an
  * older one that this writer's last `head` did not list. Keys that proglog does not write stay.
  */
+import * as limits from "../limits.ts";
 import { PACK_PREFIX, TAIL_PREFIX } from "../packs/row.ts";
 import type { ListedObject } from "../stores/object-store.ts";
 import type { Catalog } from "./catalog.ts";
 import { asTail, nameInKey, PAGE_PREFIX } from "./keys.ts";
-import * as limits from "./limits.ts";
 import { isCounted } from "./tail.ts";
 
 /** Returns the number of deleted objects. */

@@ -2,7 +2,7 @@
 import { TAIL_PREFIX } from "../packs/row.ts";
 import type { CallOptions, ObjectStore } from "../stores/object-store.ts";
 import type { Head, TailEpoch } from "./head.ts";
-import { asTail } from "./keys.ts";
+import { asTail, byKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
 
 /** The tail objects that continue the packs. */
@@ -16,6 +16,7 @@ export interface TailChain {
   readonly missingIndex: number | undefined;
 }
 
+/** In the order of their keys. */
 export async function listTail(
   store: Pick<ObjectStore, "list">,
   { signal }: CallOptions,
@@ -25,7 +26,7 @@ export async function listTail(
     const tail = asTail(object);
     if (tail !== undefined) found.push(tail);
   }
-  return found;
+  return found.sort(byKey);
 }
 
 /**

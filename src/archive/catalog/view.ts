@@ -1,23 +1,24 @@
 /** Reads an archive while its writer may be changing it. */
 import { setMaxListeners } from "node:events";
-import { printable, ProglogError } from "../../base/index.ts";
+import { hasCode, misconfigured, printable, ProglogError } from "../../base/index.ts";
 import type { KnownErasure } from "../../log/index.ts";
-import { isSameCursor } from "../packs/row.ts";
+import * as limits from "../limits.ts";
+import { isSameCursor, PACK_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import { damagedObject, readErasures, readRow } from "../packs/stored.ts";
+import { rebuildSteps } from "../stores/advice.ts";
 import { PROBE_PREFIX } from "../stores/conditions.ts";
 import type { CallOptions, ObjectStore } from "../stores/object-store.ts";
 import { HEAD_KEY, readHead } from "./head.ts";
 import type { Head, StoredHead } from "./head.ts";
 import { asTail, nameInKey, pageKey } from "./keys.ts";
 import type { ListedTail } from "./keys.ts";
-import * as limits from "./limits.ts";
 import { readPage } from "./pages.ts";
 import type { Page } from "./pages.ts";
 import { chainOf, listTail } from "./tail.ts";
 import type { TailChain } from "./tail.ts";
 
-export type ListableStore = Pick<ObjectStore, "get" | "list" | "location">;
+export type ListableStore = Pick<ObjectStore, "get" | "list" | "location" | "commandWords">;
 
 /** An archive at one moment. It has everything that was archived before the reading began. */
 export interface ArchiveView {
@@ -30,6 +31,11 @@ export interface ArchiveView {
   readonly erasures: readonly KnownErasure[];
   /** The index after the last entry; 0 if there is none. */
   readonly nextIndex: number;
+  /**
+   * Why `tail` and `nextIndex` end before the archive does. `erasures` has those of the later objects
+   * too, but lacks those of the lost entries.
+   */
+  readonly damage?: ProglogError | undefined;
 }
 
 /** `head` with its pages, and the tail objects that count for it. */
@@ -41,53 +47,107 @@ export interface Listing extends StoredHead {
 
 export function noArchive({ location }: ListableStore): ProglogError {
   const message = `there is no archive in ${location}: it is empty or does not exist. Check the location`;
-  return new ProglogError("CONFIGURATION", message);
+  return misconfigured(message);
 }
 
 /**
  * Undefined only if the store has confirmed that the place is empty. Throws `DATA_LOSS` if `head`,
  * a page or a tail object is missing or damaged, and `CONFIGURATION` if the place has other files.
  */
-export function readArchive(
+export async function readArchive(
   store: ListableStore,
   options: CallOptions = {},
 ): Promise<ArchiveView | undefined> {
-  const known = new Map<string, { row: Row; erasures: readonly KnownErasure[] }>();
-  const read = async (object: ListedTail): Promise<void> => {
-    const row = await readRow(store, object, options);
-    known.set(object.key, { row, erasures: await readErasures(store, row, options) });
-  };
-  return withListing(store, options, async ({ head, packs, chain }) => {
-    if (chain.missingIndex !== undefined) throw tailMissing(store, chain.missingIndex);
-    await inParallel(
-      chain.objects.filter(({ key }) => !known.has(key)),
-      options,
-      read,
-    );
-    const objects = chain.objects.flatMap(({ key }) => known.get(key) ?? []);
-    const tail = objects.map(({ row }) => row);
-    for (const [at, { before }] of tail.entries()) {
-      const { after } = (tail[at - 1] ?? packs.at(-1)) as Row;
-      if (after.index !== before.index || isSameCursor(after, before)) continue;
-      const { key } = chain.objects[at] as ListedTail;
-      throw damagedObject(store, key, "it does not continue the entries before it");
+  const view = await readIntactPart(store, options);
+  if (view?.damage !== undefined) throw view.damage;
+  return view;
+}
+
+interface TailFacts {
+  readonly row: Row;
+  readonly erasures: readonly KnownErasure[];
+}
+
+/** Like `readArchive`, but a tail object that is missing or damaged only ends the view. */
+export async function readIntactPart(
+  store: ListableStore,
+  options: CallOptions = {},
+): Promise<ArchiveView | undefined> {
+  const known = new Map<string, TailFacts>();
+  const read = async (object: ListedTail): Promise<TailFacts | ProglogError> => {
+    try {
+      const row = known.get(object.key)?.row ?? (await readRow(store, object, options));
+      const facts = known.get(object.key) ?? {
+        row,
+        erasures: await readErasures(store, row, options),
+      };
+      known.set(object.key, facts);
+      return facts;
+    } catch (error) {
+      if (hasCode(error, "DATA_LOSS")) return error;
+      throw error;
     }
-    const erasures = [...head.erasures, ...objects.flatMap((object) => object.erasures)];
-    return { head, packs, tail, erasures, nextIndex: chain.nextIndex };
-  });
+  };
+  let last: ArchiveView | undefined;
+  try {
+    return await withListing(store, options, async (listing) => {
+      last = viewOf(store, listing, await inParallel(listing.chain.objects, options, read));
+      // Only `withListing` can tell a loss from a deletion by the writer.
+      if (last.damage !== undefined) throw last.damage;
+      return last;
+    });
+  } catch (error) {
+    if (last?.damage === undefined || error !== last.damage) throw error;
+    return last;
+  }
+}
+
+/** `found` has the result for each object of the chain. */
+function viewOf(
+  store: ListableStore,
+  { head, packs, chain }: Listing,
+  found: readonly (TailFacts | ProglogError)[],
+): ArchiveView {
+  const { missingIndex = Infinity } = chain;
+  const tail: Row[] = [];
+  const erasures = [...head.erasures];
+  let damage: ProglogError | undefined;
+  for (const [at, facts] of found.entries()) {
+    const { key, nextIndex } = chain.objects[at] as ListedTail;
+    if (nextIndex > missingIndex) damage ??= tailMissing(store, missingIndex);
+    if (facts instanceof ProglogError) {
+      damage ??= facts;
+      continue;
+    }
+    if (damage === undefined) {
+      const { before } = facts.row;
+      const { after } = (tail.at(-1) ?? packs.at(-1)) as Row;
+      if (after.index === before.index && !isSameCursor(after, before)) {
+        damage = damagedObject(store, key, "it does not continue the entries before it");
+        continue;
+      }
+      tail.push(facts.row);
+    }
+    for (const erasure of facts.erasures) erasures.push(erasure);
+  }
+  if (missingIndex !== Infinity) damage ??= tailMissing(store, missingIndex);
+  if (damage === undefined) return { head, packs, tail, erasures, nextIndex: chain.nextIndex };
+  const nextIndex = tail.at(-1)?.after.index ?? head.packsEnd;
+  return { head, packs, tail, erasures, nextIndex, damage };
 }
 
 function tailMissing({ location }: ListableStore, index: number): ProglogError {
   return new ProglogError(
     "DATA_LOSS",
-    `the tail object with entry ${index} is missing from the archive ${location}. Put it back, or restart the cluster's leader, which then uploads those entries again`,
+    `the tail object with entry ${index} is missing from the archive ${location}: put it back if you have a copy`,
   );
 }
 
 /**
  * Calls `use` with a listing. If either meets `DATA_LOSS`, the writer may have deleted an object
- * meanwhile, so the loss counts only if it repeats under the same `head`. Undefined if the place is
- * empty. `admit` can reject a `head` before its pages are read.
+ * meanwhile, or a listing in another order may have missed an upload and shown the next one. So a loss
+ * counts only if the same one repeats under the same `head`. Undefined if the place is empty. `admit`
+ * can reject a `head` before its pages are read.
  */
 export async function withListing<T>(
   store: ListableStore,
@@ -95,7 +155,7 @@ export async function withListing<T>(
   use: (listing: Listing) => Promise<T>,
 ): Promise<T | undefined> {
   const known = new Map<string, Page>();
-  let failedToken: number | undefined;
+  const losses = new Set<string>();
   for (let attempt = 0; attempt < limits.viewAttemptsMax; attempt++) {
     // In this order: a tail object is deleted only after a `head` that no longer needs it.
     const listed = await listTail(store, options);
@@ -116,9 +176,10 @@ export async function withListing<T>(
       const packs = [...pages.flatMap(({ rows }) => rows), ...head.rows];
       return await use({ ...stored, pages, packs, chain: chainOf(head, listed) });
     } catch (error) {
-      const isLoss = error instanceof ProglogError && error.code === "DATA_LOSS";
-      if (!isLoss || failedToken === token) throw error;
-      failedToken = token;
+      if (!hasCode(error, "DATA_LOSS")) throw error;
+      const loss = `${token} ${error.message}`;
+      if (losses.has(loss)) throw error;
+      losses.add(loss);
     }
   }
   const message = `the archive ${store.location} changes too fast to be read: try again`;
@@ -126,21 +187,30 @@ export async function withListing<T>(
 }
 
 async function requireEmpty(store: ListableStore, { signal }: CallOptions): Promise<void> {
+  const { location } = store;
+  const headless = (advice: string): ProglogError =>
+    new ProglogError(
+      "DATA_LOSS",
+      `${location} has objects of an archive, but no ${HEAD_KEY}. ${advice}`,
+      { details: { key: HEAD_KEY, reason: "headless" } },
+    );
+  let hasObjects = false;
   for await (const object of store.list("", { signal })) {
     const { key } = object;
     if (key.startsWith(PROBE_PREFIX)) continue;
-    if (key === HEAD_KEY || (nameInKey(key) ?? asTail(object)) !== undefined) {
-      throw new ProglogError(
-        "DATA_LOSS",
-        `${store.location} has objects of an archive, but no ${HEAD_KEY}. Run "proglog archive verify --rebuild", or use another location`,
-        { details: { key: HEAD_KEY, reason: "headless" } },
-      );
+    const isOwn = (nameInKey(key) ?? asTail(object)) !== undefined;
+    if (key === HEAD_KEY || (isOwn && key.startsWith(PACK_PREFIX)))
+      throw headless(`To write it again, ${rebuildSteps(store, { hasHead: false })}`);
+    if (!isOwn) {
+      const message = `${location} is neither an archive nor empty: it has "${printable(key)}". Use another location`;
+      throw misconfigured(message);
     }
-    throw new ProglogError(
-      "CONFIGURATION",
-      `${store.location} is neither an archive nor empty: it has "${printable(key)}". Use another location`,
-    );
+    hasObjects = true;
   }
+  if (hasObjects)
+    throw headless(
+      "They cannot be restored, because there is no pack. Delete them, or use another location",
+    );
 }
 
 /** Like `Promise.all` over the items, `catalogReadsMax` at a time. No call outlasts the result. */

@@ -1,5 +1,5 @@
 /** Finds the packs with erased or removed records, and rewrites them. */
-import { assert, DEFAULT_TOPIC_ID, ProglogError } from "../../base/index.ts";
+import { assert, DEFAULT_TOPIC_ID, hasCode } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import {
   encodeFrames,
@@ -15,8 +15,8 @@ import {
   withoutRemoved,
 } from "../../log/index.ts";
 import type { Frames, KnownErasure, PrefixMarker, Removed, SideState } from "../../log/index.ts";
+import * as limits from "../limits.ts";
 import type { CallOptions } from "../stores/object-store.ts";
-import * as limits from "./limits.ts";
 import { PackBuilder } from "./pack.ts";
 import type { Pack } from "./pack.ts";
 import type { Row } from "./row.ts";
@@ -100,7 +100,7 @@ async function erasuresInCopies(
       topicId !== DEFAULT_TOPIC_ID && topicId < row.after.index && index > row.before.index,
   );
   if (sought.length === 0) return [];
-  const copied = await readCopiedRanges(store, row, options).catch(unlessDamaged);
+  const copied = await readCopiedRanges(store, row, options).catch(undefinedIfDamaged);
   if (copied === undefined) return sought;
   return sought.filter((erasure) => copied.overlaps(erasure, erasure));
 }
@@ -163,14 +163,15 @@ async function reliableTopicsBefore(
   row: Row,
   options: CallOptions,
 ): Promise<TopicRows | undefined> {
-  const side = await readSide(store, row, options).catch(unlessDamaged);
+  const side = await readSide(store, row, options).catch(undefinedIfDamaged);
   if (side === undefined) return undefined;
   const topics = topicsIn(side.state);
   return flagsOfTable(topics).isIncomplete ? undefined : new TopicRows(topics);
 }
 
-function unlessDamaged(error: unknown): undefined {
-  if (error instanceof ProglogError && error.code === "DATA_LOSS") return undefined;
+/** For `catch`: damage gives undefined, and other errors are thrown again. */
+export function undefinedIfDamaged(error: unknown): undefined {
+  if (hasCode(error, "DATA_LOSS")) return undefined;
   throw error;
 }
 
@@ -207,7 +208,7 @@ export async function* packsWithRemoved(
   }
 }
 
-function removedIn({ topics, control }: ReplayedState): Removed {
+export function removedIn({ topics, control }: ReplayedState): Removed {
   return { topics, lowestOffset: control.logStart.offset };
 }
 

@@ -24,9 +24,9 @@ import {
   partsIn,
 } from "../../log/index.ts";
 import type { Cursor, Frames, KnownErasure, PrefixMarker } from "../../log/index.ts";
+import * as limits from "../limits.ts";
 import type { ObjectBody } from "../stores/object-store.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
-import * as limits from "./limits.ts";
 import { encodeRow, keyOf, objectBytes, SHA256_BYTES } from "./row.ts";
 import type { Row, RowFacts, RowName } from "./row.ts";
 

@@ -1,11 +1,18 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { crc32 } from "node:zlib";
-import { NOT_RETRYABLE, ProglogError } from "../../base/index.ts";
-import { framesInSteps } from "../../log/index.ts";
+import {
+  ENTRY_TYPE,
+  hasCode,
+  invalid,
+  NOT_RETRYABLE,
+  ProglogError,
+  throwIfAborted,
+} from "../../base/index.ts";
+import { decodeRemovals, entryWithoutErased, Erasures, framesInSteps } from "../../log/index.ts";
+import type { Entry } from "../../base/index.ts";
 import type { Cursor, Frames, Log, SideState } from "../../log/index.ts";
+import * as limits from "../limits.ts";
 import type { CallOptions } from "../stores/object-store.ts";
-import { throwIfAborted } from "../stores/retry.ts";
-import * as limits from "./limits.ts";
 import { EntryFacts, PackBuilder, tailObject } from "./pack.ts";
 import type { Pack, PackOptions } from "./pack.ts";
 import { streamEnd, streamFrames, streamStart } from "./stream.ts";
@@ -40,9 +47,18 @@ export interface BackupSource {
 
 /** What a server needs of its own log, to archive it and to answer backups. */
 export interface PackSource extends BackupSource {
+  readonly clusterId: string;
   readonly firstIndex: number;
+  /** The first entry that a restore to the present needs. The disk can have earlier ones. */
+  readonly logStartIndex: number;
   /** The last committed entry on this disk, without a barrier. */
   readonly commitIndex: number;
+  /**
+   * What is erased of the entries from `fromIndex` on. The log itself forgets an erasure when its start
+   * passes that entry, although a segment with the content can still be on the disk.
+   */
+  erasuresFrom(fromIndex: number, signal?: AbortSignal): Promise<Erasures>;
+  pack(fromIndex: number, lastIndex: number, options?: LogPackOptions): Promise<Pack>;
   /** The last index of each closed, committed segment from `fromIndex` on: where packs can end. */
   segmentEnds(fromIndex: number): readonly number[];
   /** The entries from `fromIndex` to `lastIndex`, or the first `tailObjectBytesMax` of them. */
@@ -53,6 +69,11 @@ export interface PackSource extends BackupSource {
   hold(index: number): void;
   /** An empty state of the kind that the log was opened with. */
   newState(): SideState;
+}
+
+export interface LogPackOptions extends CallOptions, PackOptions {
+  /** Left out too, besides what the log knows to be erased. */
+  readonly erased?: Erasures | undefined;
 }
 
 export interface LogSourceOptions {
@@ -81,8 +102,16 @@ class LogSource implements PackSource {
     this.#options = options;
   }
 
+  get clusterId(): string {
+    return this.#options.clusterId();
+  }
+
   get firstIndex(): number {
     return this.#log.firstIndex;
+  }
+
+  get logStartIndex(): number {
+    return this.#log.control.logStart.index;
   }
 
   get commitIndex(): number {
@@ -106,27 +135,36 @@ class LogSource implements PackSource {
     await this.#options.barrier(signal);
     // Other servers can commit an entry before this one has written it.
     if (log.syncedIndex < log.commitIndex) await log.sync();
-    const { firstIndex, commitIndex } = this;
+    const { clusterId, firstIndex, commitIndex } = this;
     const { featureLevel } = log.control;
-    return { clusterId: this.#options.clusterId(), featureLevel, firstIndex, commitIndex };
+    return { clusterId, featureLevel, firstIndex, commitIndex };
   }
 
   async cursorAt(index: number): Promise<Cursor | undefined> {
     if (!Number.isSafeInteger(index) || index > this.commitIndex + 1) return undefined;
     return this.#entries.cursorAt(index).catch((error: unknown) => {
-      if (error instanceof ProglogError && error.code === "OFFSET_OUT_OF_RANGE") return undefined;
+      if (hasCode(error, "OFFSET_OUT_OF_RANGE")) return undefined;
       throw error;
     });
   }
 
+  async erasuresFrom(fromIndex: number, signal?: AbortSignal): Promise<Erasures> {
+    const erasures = new Erasures();
+    for (const each of this.#log.committedTopics.table.erasures.all) erasures.add(each);
+    const toIndex = Math.min(this.logStartIndex - 1, this.commitIndex);
+    for await (const steps of this.#reads(fromIndex, toIndex, Infinity, { signal })) {
+      for (const { type, payload, index } of steps.flatMap(({ entries }) => entries)) {
+        if (type !== ENTRY_TYPE.removal) continue;
+        for (const each of decodeRemovals(payload).erasures) erasures.add({ ...each, index });
+      }
+    }
+    return erasures;
+  }
+
   /** Reads the entries once for the row and the digests, and again for each upload, so that they need no memory. */
-  async pack(
-    fromIndex: number,
-    lastIndex: number,
-    options: CallOptions & PackOptions = {},
-  ): Promise<Pack> {
-    const { signal } = options;
-    const { start, reads } = await this.#begin(fromIndex, lastIndex, signal);
+  async pack(fromIndex: number, lastIndex: number, options: LogPackOptions = {}): Promise<Pack> {
+    const { signal, erased } = options;
+    const { start, reads } = await this.#begin(fromIndex, lastIndex, options);
     const builder = await PackBuilder.after(start, options);
     let checksum = 0;
     for await (const steps of reads) {
@@ -137,7 +175,7 @@ class LogSource implements PackSource {
       }
     }
     const { after, logBytes } = builder.entries;
-    const again = () => this.#readAgain(fromIndex, after.index - 1, { logBytes, checksum });
+    const again = () => this.#readAgain(fromIndex, after.index - 1, { logBytes, checksum }, erased);
     return builder.finish(await this.#needsOf(builder.entries, signal), again);
   }
 
@@ -146,7 +184,7 @@ class LogSource implements PackSource {
     lastIndex: number,
     signal?: AbortSignal,
   ): AsyncGenerator<Uint8Array> {
-    const { start, reads } = await this.#begin(fromIndex, lastIndex, signal);
+    const { start, reads } = await this.#begin(fromIndex, lastIndex, { signal });
     const entries = new EntryFacts(await this.#entries.cursorAt(fromIndex));
     yield* streamStart(start);
     for await (const steps of reads) {
@@ -162,7 +200,7 @@ class LogSource implements PackSource {
     const before = await this.#entries.cursorAt(fromIndex);
     const entries = new EntryFacts(before);
     const chunks: Uint8Array[] = [];
-    for await (const steps of this.#reads(fromIndex, lastIndex, tailBytesMax, signal)) {
+    for await (const steps of this.#reads(fromIndex, lastIndex, tailBytesMax, { signal })) {
       for (const step of steps) {
         entries.add(step);
         chunks.push(step.bytes);
@@ -173,20 +211,19 @@ class LogSource implements PackSource {
     return tailObject(entries, chunks, { before, needs, featureLevel });
   }
 
-  async #begin(fromIndex: number, lastIndex: number, signal: AbortSignal | undefined) {
+  async #begin(fromIndex: number, lastIndex: number, options: LogPackOptions) {
     this.#checkRange(fromIndex, lastIndex);
     const { packBytesMax = limits.packBytesMax } = this.#options;
     const toIndex = Math.min(lastIndex, this.segmentEnds(fromIndex)[0] ?? lastIndex);
-    const start = await this.#entries.stateAt(fromIndex, this.newState(), signal);
-    return { start, reads: this.#reads(fromIndex, toIndex, packBytesMax, signal) };
+    const start = await this.#entries.stateAt(fromIndex, this.newState(), options.signal);
+    return { start, reads: this.#reads(fromIndex, toIndex, packBytesMax, options) };
   }
 
   #checkRange(fromIndex: number, lastIndex: number): void {
     const { commitIndex } = this;
     const areIndexes = Number.isSafeInteger(fromIndex) && Number.isSafeInteger(lastIndex);
     if (areIndexes && fromIndex >= 1 && fromIndex <= lastIndex && lastIndex <= commitIndex) return;
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
+    throw invalid(
       `the indexes ${fromIndex} to ${lastIndex} are not a range of committed entries: this server has committed up to index ${commitIndex}`,
     );
   }
@@ -203,12 +240,13 @@ class LogSource implements PackSource {
     fromIndex: number,
     toIndex: number,
     bytesMax: number,
-    signal?: AbortSignal,
+    { signal, erased }: LogPackOptions,
   ): AsyncGenerator<readonly Frames[]> {
     let readBytes = limits.copyStepBytes;
     for (let next = fromIndex, bytes = 0; next <= toIndex && bytes < bytesMax;) {
       throwIfAborted(signal);
       const entries = await this.#entries.read(next, toIndex, readBytes);
+      if (erased !== undefined && erased.count > 0) await eraseIn(entries, erased);
       const wantedBytes = limits.readEntriesMin * (entries.at(-1)?.payload.length ?? 0);
       readBytes = Math.max(limits.copyStepBytes, Math.min(wantedBytes, limits.readBytesMax));
       next += entries.length;
@@ -222,6 +260,7 @@ class LogSource implements PackSource {
     fromIndex: number,
     toIndex: number,
     first: { readonly logBytes: number; readonly checksum: number },
+    erased: Erasures | undefined,
   ): AsyncGenerator<Uint8Array> {
     let logBytes = 0;
     let checksum = 0;
@@ -229,7 +268,7 @@ class LogSource implements PackSource {
       const message = `records in the entries ${fromIndex} to ${toIndex} were removed or erased during their upload`;
       return new ProglogError("UNAVAILABLE", message, { details: NOT_RETRYABLE });
     };
-    for await (const steps of this.#reads(fromIndex, toIndex, Number.POSITIVE_INFINITY)) {
+    for await (const steps of this.#reads(fromIndex, toIndex, Infinity, { erased })) {
       for (const { bytes } of steps) {
         logBytes += bytes.length;
         if (logBytes > first.logBytes) throw changed();
@@ -239,4 +278,10 @@ class LogSource implements PackSource {
     }
     if (logBytes !== first.logBytes || checksum !== first.checksum) throw changed();
   }
+}
+
+/** Throws for a batch that cannot be stored without some of its records. */
+async function eraseIn(entries: Entry[], erased: Erasures): Promise<void> {
+  for (const [at, entry] of entries.entries())
+    entries[at] = (await entryWithoutErased(entry, erased)) ?? entry;
 }

@@ -1,15 +1,14 @@
 /** Reads packs and tail objects from a store. Every damage is `DATA_LOSS`. */
 import { createHash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { equalBytes, ProglogError } from "../../base/index.ts";
+import { equalBytes, ProglogError, throwIfAborted } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import { cursorOfMarker, decodeSide, FrameReader, markerOf, OffsetIndex } from "../../log/index.ts";
 import type { Frames, KnownErasure, PrefixMarker } from "../../log/index.ts";
+import * as limits from "../limits.ts";
 import type { CallOptions, GetOptions, ListedObject, ObjectStore } from "../stores/object-store.ts";
-import { throwIfAborted } from "../stores/retry.ts";
 import { ChunkReader } from "./chunk-reader.ts";
 import { CopiedRanges } from "./copied-ranges.ts";
-import * as limits from "./limits.ts";
 import { EntryFacts, inSteps } from "./pack.ts";
 import {
   decodeRow,
@@ -22,7 +21,7 @@ import {
 } from "./row.ts";
 import type { Row, Section } from "./row.ts";
 
-export type ReadableStore = Pick<ObjectStore, "get" | "location">;
+export type ReadableStore = Pick<ObjectStore, "get" | "location" | "commandWords">;
 
 /**
  * Whether an error says that an object does not exist. The writer may have replaced it, so it is lost
@@ -33,7 +32,7 @@ export function isMissingObject(error: unknown): error is ProglogError {
 }
 
 export function damagedObject(store: ReadableStore, key: string, why: string): ProglogError {
-  const message = `${key} in the archive ${store.location} is damaged: ${why}; use another copy of this object, or another archive`;
+  const message = `${key} in the archive ${store.location} is damaged: ${why}; replace it if you have a copy`;
   return new ProglogError("DATA_LOSS", message, { details: { key } });
 }
 
@@ -44,7 +43,7 @@ async function open(
 ): Promise<ChunkReader> {
   const object = await store.get(key, options);
   if (object === undefined) {
-    const message = `${key} is missing from the archive ${store.location}: put it back, or use another archive`;
+    const message = `${key} is missing from the archive ${store.location}: put it back if you have a copy`;
     throw new ProglogError("DATA_LOSS", message, { details: { key, missing: "true" } });
   }
   const reader = new ChunkReader(object.chunks, () => damagedObject(store, key, "it ends early"));

@@ -10,8 +10,8 @@ import { crc32 } from "node:zlib";
 import { getU32, getU64, ProglogError, putU32, putU64 } from "../../base/index.ts";
 import { cursorOfMarker, FrameReader, logWire } from "../../log/index.ts";
 import type { Frames, PrefixMarker } from "../../log/index.ts";
+import * as limits from "../limits.ts";
 import { ChunkReader } from "./chunk-reader.ts";
-import * as limits from "./limits.ts";
 import { inSteps, PackBuilder } from "./pack.ts";
 import type { Pack, PackOptions } from "./pack.ts";
 

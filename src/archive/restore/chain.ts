@@ -3,7 +3,7 @@
  * point in time: a later removal may have emptied their batches, and retention or a gap may have
  * taken entries that its log start still needs.
  */
-import { ENTRY_TYPE, ProglogError } from "../../base/index.ts";
+import { ENTRY_TYPE, firstIndexWhere, ProglogError } from "../../base/index.ts";
 import { decodeLogStart } from "../../log/index.ts";
 import type { Frames } from "../../log/index.ts";
 import { isSameCursor, keyOf } from "../packs/row.ts";
@@ -27,7 +27,7 @@ export interface Link {
   /** The index of the log start before and after these entries. */
   readonly logStartBefore: number;
   readonly logStartAfter: number;
-  /** The objects so far whose `needs` is not reached, without those that a later one exceeds. */
+  /** The objects up to here whose `needs` is a later index. One with a higher `needs` replaces earlier ones. */
   readonly waiting: readonly Row[];
 }
 
@@ -61,14 +61,8 @@ export class Chain {
 
   /** The link with this entry, or else the first one after it. */
   from(index: number): Link | undefined {
-    let low = 0;
-    let high = this.links.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.links[middle] as Link).lastIndex < index) low = middle + 1;
-      else high = middle;
-    }
-    return this.links[low];
+    const { links } = this;
+    return links[firstIndexWhere(links.length, (at) => (links[at] as Link).lastIndex >= index)];
   }
 
   with(index: number): Link | undefined {

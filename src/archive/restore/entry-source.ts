@@ -1,8 +1,9 @@
 import { systemClock } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import type { EntrySource } from "../../log/index.ts";
-import { readArchive } from "../catalog/view.ts";
-import * as limits from "../packs/limits.ts";
+import { commandPorts } from "../catalog/catalog.ts";
+import { readIntactPart } from "../catalog/view.ts";
+import * as limits from "../limits.ts";
 import { readEntries } from "../packs/stored.ts";
 import { Chain } from "./chain.ts";
 import type { ReadOptions } from "./reading.ts";
@@ -22,12 +23,13 @@ interface Known {
 export function archiveEntrySource(
   options: ReadOptions & { readonly owner: () => string },
 ): EntrySource {
-  const { store, owner, signal, clock = systemClock } = options;
+  const { owner, signal, clock = systemClock } = options;
+  const { store } = commandPorts({ giveUpAfterMs: limits.repairRetriesMsMax, ...options });
   let known: Known | undefined;
   let pausedUntilMs = Number.NEGATIVE_INFINITY;
 
   const readKnown = async (): Promise<Known | undefined> => {
-    const view = await readArchive(store, { signal });
+    const view = await readIntactPart(store, { signal });
     if (view?.head.owner !== owner()) return undefined;
     const chain = new Chain(store, view, { signal });
     return { chain, readAtMs: clock.monotonic() };

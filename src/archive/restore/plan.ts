@@ -1,11 +1,12 @@
 /** Chooses the index to restore, and tells which ones can be. */
-import { ProglogError } from "../../base/index.ts";
+import { invalid } from "../../base/index.ts";
 import type { Configuration } from "../../base/index.ts";
 import { isIncomplete, isUnfinished } from "../catalog/head.ts";
 import type { ArchiveView } from "../catalog/view.ts";
-import { stateAfter } from "../packs/cleanup.ts";
-import { objectBytes } from "../packs/row.ts";
 import type { Chain, Link } from "./chain.ts";
+import { erasuresUnknown, lastPointBefore, pointText, timeText, withAdvice } from "./damage.ts";
+import type { ArchivePoint } from "./damage.ts";
+import { Downloads } from "./downloads.ts";
 import { Reading, readView, sizeOf } from "./reading.ts";
 import type { ReadOptions } from "./reading.ts";
 
@@ -14,12 +15,6 @@ export type RestoreTarget =
   | { readonly kind: "end" }
   | { readonly kind: "time"; readonly timeMs: number }
   | { readonly kind: "index"; readonly index: number };
-
-export interface ArchivePoint {
-  readonly index: number;
-  /** When this entry was appended, in ms since 1970. */
-  readonly appendedAt: number;
-}
 
 /** Every entry from `first` to `last` is an exact target. */
 export interface RestorableRange {
@@ -40,35 +35,54 @@ export interface RestorePlan extends ArchivePoint {
   readonly totalBytes: number;
 }
 
-/** Throws `INVALID_ARGUMENT`, with the nearest exact targets, unless the target is exact. */
-export async function planRestore(
-  options: ReadOptions & { readonly target: RestoreTarget },
-): Promise<RestorePlan> {
-  const reading = await Reading.open(options);
-  return reading.run(() => planIn(reading, options.target, options.store.location));
+export interface PlanOptions extends ReadOptions {
+  readonly target: RestoreTarget;
+  /** Accepts a target before a lost part of the tail, whose erasures the restore cannot apply. */
+  readonly allowLostErasures?: boolean | undefined;
 }
 
-async function planIn(
-  { view, chain }: Reading,
-  target: RestoreTarget,
-  location: string,
-): Promise<RestorePlan> {
+/**
+ * Throws `INVALID_ARGUMENT`, with the nearest exact targets, unless the target is exact. Throws
+ * `DATA_LOSS`, with the last target before the damage, if the target needs a lost part of the tail.
+ */
+export async function planRestore(options: PlanOptions): Promise<RestorePlan> {
+  const { target, allowLostErasures = false } = options;
+  const reading = await Reading.open({ ...options, store: Downloads.of(options) });
+  const planFor = (target: RestoreTarget): Promise<RestorePlan> =>
+    reading.run(() => planIn(reading, { ...options, target }));
+  const plan = await withAdvice(reading, () =>
+    planFor(target).catch((error: unknown) => {
+      // The search for the time of an object's last entry reads the next object.
+      const last = lastPointBefore(reading, error);
+      if (target.kind !== "time" || target.timeMs !== last?.appendedAt) throw error;
+      return planFor({ kind: "index", index: last.index });
+    }),
+  );
+  const { damage } = plan.view;
+  if (damage === undefined || allowLostErasures) return plan;
+  throw erasuresUnknown(damage, lastPointBefore(reading, damage) ?? plan);
+}
+
+async function planIn(reading: Reading, { target }: PlanOptions): Promise<RestorePlan> {
+  const { view, chain } = reading;
+  const { location } = reading.store;
   const end = chain.links.at(-1)?.lastIndex;
   if (end === undefined) {
-    const message = `the archive ${location} has no entries yet: complete a backup first`;
-    throw new ProglogError("INVALID_ARGUMENT", message);
+    throw invalid(`the archive ${location} has no entries yet: ${untilFilled(view.head)}`);
   }
   const { index, isCertain } =
     target.kind === "time"
       ? await chain.indexAt(target.timeMs)
       : { index: target.kind === "end" ? end : target.index, isCertain: true };
+  const isAfterEnd = target.kind === "end" || (isCertain ? index > end : index >= end);
+  if (view.damage !== undefined && isAfterEnd) throw view.damage;
   const rejected = async (why: string, position = isCertain ? index : index + 0.5) => {
-    const nearest = await nearestExact(chain, position);
+    const nearest = await nearestExact(reading, position);
     const message = `the archive ${location} cannot be restored to ${textOf(target)}: ${why}. ${nearest}`;
-    return new ProglogError("INVALID_ARGUMENT", message);
+    return invalid(message);
   };
   if (target.kind === "end" && isIncomplete(view.head, view.nextIndex)) {
-    const why = `${whyIncomplete(view.head)}, or name a target`;
+    const why = `${whyIncomplete(view.head)}, or name a target with --to`;
     throw await rejected(why, end + 1);
   }
   const link = isCertain && Number.isInteger(index) ? chain.with(index) : undefined;
@@ -88,7 +102,9 @@ async function planIn(
     isUnfinished: isUnfinished(view.head, view.nextIndex),
     logStart,
     firstIndex: (chain.links[first] as Link).firstIndex,
-    totalBytes: sizeOf(chain.links.slice(first, chain.links.indexOf(link) + 1)),
+    totalBytes: sizeOf(
+      chain.links.slice(first, chain.links.indexOf(link) + 1).map(({ row }) => row),
+    ),
   };
 }
 
@@ -97,6 +113,10 @@ export function whyIncomplete({ kind, goalIndex }: ArchiveView["head"]): string 
   return kind === "backup"
     ? `its last run ended before index ${goalIndex}; run the backup again`
     : `its first upload has not reached index ${goalIndex}; let its cluster finish it`;
+}
+
+function untilFilled({ kind }: ArchiveView["head"]): string {
+  return kind === "backup" ? "complete a backup first" : "let its cluster upload more";
 }
 
 function whyOutside({ links }: Chain, index: number, end: number): string {
@@ -110,21 +130,17 @@ function textOf(target: RestoreTarget): string {
   return target.kind === "time" ? timeText(target.timeMs) : `index ${target.index}`;
 }
 
-function timeText(timeMs: number): string {
-  const date = new Date(timeMs);
-  return Number.isNaN(date.getTime()) ? `${timeMs} ms` : date.toISOString();
-}
-
 /** A sentence with the exact targets around a position that is none. */
-async function nearestExact(chain: Chain, position: number): Promise<string> {
+async function nearestExact({ view, chain }: Reading, position: number): Promise<string> {
   const ranges = await chain.exactRanges();
   const earlier = ranges.findLast(({ firstIndex }) => firstIndex < position)?.lastIndex;
   const later = ranges.find(({ firstIndex }) => firstIndex > position)?.firstIndex;
   const texts: string[] = [];
   for (const index of [earlier && Math.min(earlier, Math.floor(position)), later]) {
-    if (index !== undefined) texts.push(`${timeText(await chain.timeOf(index))} (index ${index})`);
+    if (index !== undefined)
+      texts.push(pointText({ index, appendedAt: await chain.timeOf(index) }));
   }
-  if (texts.length === 0) return "No target is exact yet: complete a backup first";
+  if (texts.length === 0) return `No target is exact yet: ${untilFilled(view.head)}`;
   const subject = texts.length === 1 ? "target is" : "targets are";
   return `The nearest exact ${subject} ${texts.join(" and ")}`;
 }
@@ -144,14 +160,16 @@ export interface ArchiveDescription {
   readonly restorable: readonly RestorableRange[];
 }
 
-/** Throws `CONFIGURATION` if there is no archive. */
+/** Throws `CONFIGURATION` if there is no archive, and `DATA_LOSS` if a part of its tail is lost. */
 export async function describeArchive(options: ReadOptions): Promise<ArchiveDescription> {
-  return describe(await Reading.open(options));
+  const reading = await Reading.open(options);
+  return withAdvice(reading, () => describe(reading));
 }
 
 export function describe(reading: Reading): Promise<ArchiveDescription> {
   return reading.run(async () => {
     const { view, chain } = reading;
+    if (view.damage !== undefined) throw view.damage;
     const pointAt = async (index: number): Promise<ArchivePoint> => ({
       index,
       appendedAt: await chain.timeOf(index),
@@ -164,7 +182,7 @@ export function describe(reading: Reading): Promise<ArchiveDescription> {
       head: view.head,
       packs: view.packs.length,
       tailObjects: view.tail.length,
-      sizeBytes: [...view.packs, ...view.tail].reduce((sum, row) => sum + objectBytes(row), 0),
+      sizeBytes: sizeOf([...view.packs, ...view.tail]),
       pendingErasures: view.erasures.length,
       end: last && (await pointAt(last.lastIndex)),
       isUnfinished: isUnfinished(view.head, view.nextIndex),
@@ -178,11 +196,10 @@ export async function configurationAtEnd(options: ReadOptions): Promise<Configur
   const view = options.view ?? (await readView(options));
   if (view === undefined) return undefined;
   const reading = new Reading(options, view);
-  return reading.run(async () => {
-    const { links } = reading.chain;
-    const end = links.at(-1)?.lastIndex;
-    if (end === undefined) return undefined;
-    const rows = links.map(({ row }) => row);
-    return (await stateAfter(options.store, rows, end, options)).control.configuration;
-  });
+  return withAdvice(reading, () =>
+    reading.run(async () => {
+      const end = reading.chain.links.at(-1)?.lastIndex;
+      return end === undefined ? undefined : (await reading.stateAfter(end)).control.configuration;
+    }),
+  );
 }

@@ -6,14 +6,18 @@ import { Program, Server, valueAt, valuesIn } from "../../../test/archive/log-pr
 import { ManualClock } from "../../../test/log/manual-clock.ts";
 import { DIRECTORY } from "../../../test/log/workload.ts";
 import { seededRandom } from "../../base/index.ts";
-import type { Clock } from "../../base/index.ts";
+import type { Clock, Entry } from "../../base/index.ts";
 import { DEFAULT_PARTITION } from "../../log/index.ts";
 import { Replica } from "../../replica/index.ts";
 import { fixtureOptions } from "../../replica/testing/harness.ts";
 import { claim, takeOverForStart } from "../catalog/claim.ts";
+import { rebuildHead } from "../catalog/rebuild.ts";
 import { readArchive } from "../catalog/view.ts";
+import type { ArchiveView } from "../catalog/view.ts";
 import { keyOf, rangeOf, SECTIONS } from "../packs/row.ts";
+import type { Row } from "../packs/row.ts";
 import { MemoryStore, storeDown } from "../testing/memory-store.ts";
+import { Downloads } from "./downloads.ts";
 import { archiveEntrySource } from "./entry-source.ts";
 import { configurationAtEnd, describeArchive, planRestore } from "./plan.ts";
 import type { RestoreTarget } from "./plan.ts";
@@ -45,6 +49,18 @@ async function archived() {
   const store = new MemoryStore();
   await archiveTail(store, server, appendTo(program, 20), [72, 82]);
   return { program, server, store };
+}
+
+/** 62 entries in packs, and 40 more in 20 tail objects. */
+async function withLongTail(change: (program: Program) => void = () => undefined) {
+  const program = appendTo(new Program(), 60);
+  const server = await (await Server.open()).follow(program);
+  const store = new MemoryStore();
+  change(appendTo(program, 30));
+  appendTo(program, 102 - program.lastIndex);
+  const ends = Array.from({ length: 20 }, (_, at) => 64 + 2 * at);
+  await archiveTail(store, server, program, ends);
+  return { program, store, view: (await readArchive(store)) ?? assert.fail() };
 }
 
 async function assertRestores(store: MemoryStore, program: Program, index: number): Promise<void> {
@@ -304,6 +320,130 @@ describe("a restore", () => {
     await program.check(log, producers, 102);
   });
 
+  test("downloads an object again whose first download was spoilt", async () => {
+    const { program, store } = await withLongTail();
+    const spoilt = new Set<string>();
+    store.intercept = ({ method, key }, carryOut) => {
+      const bytes = method === "get" && key.includes("/") && store.objects.get(key);
+      if (!bytes || spoilt.has(key)) return Promise.resolve(carryOut());
+      spoilt.add(key);
+      // In a tail object its row, which the plan reads; in a pack its entries.
+      const at = key.startsWith("tail/") ? bytes.length - 1 : bytes.length >>> 1;
+      store.objects.set(key, bytes.with(at, (bytes[at] ?? 0) ^ 1));
+      const answer = carryOut();
+      store.objects.set(key, bytes);
+      return Promise.resolve(answer);
+    };
+    const access = { store: Downloads.of({ store, clock: hurried }), clock: hurried };
+    const plan = await planRestore({ ...access, target: END });
+    const { log, producers } = await Server.open();
+    await restoreLog({ ...access, plan, log });
+    await program.check(log, producers, program.lastIndex);
+    assert.ok(spoilt.size > 10);
+  });
+
+  test("for a start reads each object once and several at a time, and repeats only failed requests", async () => {
+    const { program, store, view } = await withLongTail();
+    const reads = new Map<string, number>();
+    const running = { packs: 0, tail: 0 };
+    const most = { ...running };
+    store.pageKeysMax = 3;
+    store.intercept = async ({ method, key }, carryOut) => {
+      const isRead = method === "get" || method === "list";
+      if (isRead && store.requests % 5 === 0) throw storeDown();
+      const kind = key.split("/")[0];
+      if (method !== "get" || (kind !== "packs" && kind !== "tail")) return carryOut();
+      reads.set(key, (reads.get(key) ?? 0) + 1);
+      most[kind] = Math.max(most[kind], ++running[kind]);
+      await new Promise(setImmediate);
+      running[kind] -= 1;
+      return carryOut();
+    };
+    const access = { store: Downloads.of({ store, clock: hurried }), clock: hurried };
+    const check = async (view: ArchiveView): Promise<void> => {
+      await configurationAtEnd({ ...access, view });
+    };
+    const taken = await takeOverForStart({ ...access, owner: "two", check });
+    const plan = await planRestore({ ...access, view: taken, target: END });
+    const { log, producers } = await Server.open();
+    await restoreLog({ ...access, plan, log });
+    await program.check(log, producers, program.lastIndex);
+    assert.deepEqual(reads, new Map([...view.packs, ...view.tail].map((row) => [keyOf(row), 1])));
+    assert.ok(most.packs > 1 && most.tail > 8, JSON.stringify(most));
+  });
+
+  test("leaves out what is removed at the target, and keeps it in a tail that it continues", async () => {
+    const program = new Program();
+    const [busy, gone] = [program.create("busy"), program.create("gone")];
+    program.append(DEFAULT_PARTITION, 2);
+    for (let at = 0; at < 30; at++) for (const id of [busy, gone]) program.append(id, 20);
+    const server = await (await Server.open()).follow(program);
+    program.append(busy, 20);
+    program.append(busy, 1);
+    const before = program.lastIndex;
+    program.removeBefore(busy, 620);
+    program.delete(gone);
+    const store = new MemoryStore();
+    await archiveTail(store, server, program, [program.lastIndex]);
+    for (const [index, continuesArchive, count] of [
+      [before, false, 1_223],
+      [program.lastIndex, true, 23],
+      [program.lastIndex, false, 3],
+    ] as const) {
+      const plan = await planRestore({ store, target: { kind: "index", index } });
+      const { log, producers } = await Server.open();
+      let neededBytes = 0;
+      await restoreLog({
+        store,
+        plan,
+        log,
+        continuesArchive,
+        onStart: (sizes) => ({ neededBytes } = sizes),
+      });
+      assert.ok(neededBytes >= log.sizeBytes / 2, `${neededBytes} for ${log.sizeBytes} bytes`);
+      await program.check(log, producers, index);
+      const stored: Entry[] = [];
+      while (stored.length < index)
+        stored.push(...(await log.readEntries(stored.length + 1, { maxBytes: 1_000_000 })));
+      assert.equal((await valuesIn(stored)).length, count);
+    }
+  });
+
+  test("packs the entries of removed records while it runs", async () => {
+    const program = new Program();
+    const busy = program.create("busy");
+    program.append(DEFAULT_PARTITION);
+    for (let count = 1; count <= 7_500; count++) {
+      program.append(busy);
+      if (count % 500 === 0) program.removeBefore(busy, count - 1);
+    }
+    const options = { segmentBytesMax: 100_000 };
+    const server = await Server.open(options);
+    for (const entry of program.entries) server.log.append(entry);
+    const store = new MemoryStore();
+    await backUp(store, await server.follow(program));
+    const plan = await planRestore({ store, target: END });
+    const { log, producers } = await Server.open(options);
+    await restoreLog({ store, plan, log });
+    await program.check(log, producers, program.lastIndex);
+    assert.ok(log.sizeBytes < 7_500 * 48, `${log.sizeBytes} bytes are more than the headers`);
+  });
+
+  test("and a rebuild accept listings in any order", async () => {
+    const { program, store, view } = await withLongTail();
+    const list = store.list.bind(store);
+    store.list = async function* (...call) {
+      const all = [];
+      for await (const object of list(...call)) all.unshift(object);
+      yield* all;
+    };
+    await assertRestores(store, program, program.lastIndex);
+    store.objects.delete("head");
+    await rebuildHead({ store });
+    assert.deepEqual((await readArchive(store))?.packs, view.packs);
+    await assertRestores(store, program, program.lastIndex);
+  });
+
   test("ends with an error on a disk that is full at any point", async () => {
     const { store } = await backedUp();
     const plan = await planRestore({ store, target: END });
@@ -340,6 +480,93 @@ describe("a restore", () => {
     await assert.rejects(restoreLog({ ...options, log: (await Server.open()).log }), {
       code: "CANCELLED",
     });
+  });
+});
+
+describe("a damaged archive", () => {
+  const flip = (at: number) => (bytes: Uint8Array) => bytes.with(at, (bytes.at(at) ?? 0) ^ 1);
+
+  function damaged(store: MemoryStore, row: Row, change?: (bytes: Uint8Array) => Uint8Array) {
+    const broken = store.copy();
+    const key = keyOf(row);
+    if (change === undefined) broken.objects.delete(key);
+    else broken.objects.set(key, change(store.objects.get(key) ?? assert.fail()));
+    return broken;
+  }
+
+  function naming(program: Program, index: number, ending: string) {
+    return ({ code, message }: Error & { code: string }): boolean => {
+      assert.ok(message.includes(`can be restored is ${point(program, index)}`), message);
+      assert.ok(message.replace(/\. The restored server then .*/, "").endsWith(ending), message);
+      return code === "DATA_LOSS";
+    };
+  }
+
+  test("needs consent before a lost part of the tail, and applies the erasures after that part", async () => {
+    const { program, store, view } = await withLongTail((each) => each.erase(ORDERS, 3, 5));
+    const allowLostErasures = true;
+    for (const [at, change] of [
+      [0],
+      [4],
+      [4, flip(-9)],
+      [4, (all: Uint8Array) => all.subarray(1)],
+    ] as const) {
+      const row = view.tail[at] ?? assert.fail();
+      const broken = damaged(store, row, change);
+      const last = row.before.index - 1;
+      const command = naming(program, last, `--to-index ${last} --allow-lost-erasures"`);
+      await assert.rejects(verifyArchive({ store: broken }), command);
+      await assert.rejects(describeArchive({ store: broken }), command);
+      const timeMs = program.timeOf(last);
+      for (const target of [
+        END,
+        { kind: "index", index: last + 1 },
+        { kind: "time", timeMs: timeMs + 1 },
+      ] as const)
+        await assert.rejects(planRestore({ store: broken, target, allowLostErasures }), command);
+      for (const target of [
+        { kind: "index", index: 30 },
+        { kind: "time", timeMs },
+      ] as const) {
+        const flag = naming(program, last, "add --allow-lost-erasures");
+        await assert.rejects(planRestore({ store: broken, target }), flag);
+        const plan = await planRestore({ store: broken, target, allowLostErasures });
+        const { log, producers } = await Server.open();
+        await restoreLog({ store: broken, plan, log });
+        await program.check(log, producers, target.kind === "time" ? last : 30);
+      }
+    }
+  });
+
+  test("says so if its end does not need the lost pack", async () => {
+    const { program, server, store } = await backedUp();
+    program.removeAll();
+    program.moveLogStart();
+    await backUp(store, await server.follow(appendTo(program, 5)));
+    const broken = damaged(store, (await readArchive(store))?.packs[1] ?? assert.fail());
+    await assert.rejects(verifyArchive({ store: broken }), /the end does not need this object/);
+    await assertRestores(broken, program, program.lastIndex);
+  });
+
+  test("needs consent for damaged entries only if their row counts an erasure", async () => {
+    const { program, store, view } = await withLongTail((each) => each.erase(ORDERS, 3, 5));
+    const erasing = view.tail.find(({ erasureCount }) => erasureCount > 0) ?? assert.fail();
+    const early = { kind: "index", index: 30 } as const;
+    await assert.rejects(restored(damaged(store, erasing, flip(20)), early), /--allow-lost/);
+    const [pack, tail] = [view.packs[1] ?? assert.fail(), view.tail[4] ?? assert.fail()];
+    for (const [row, change] of [[tail, flip(20)], [pack, flip(20)], [pack]] as const) {
+      const broken = damaged(store, row, change);
+      const last = row.before.index - 1;
+      const command = naming(program, last, `--to-index ${last}"`);
+      await assert.rejects(restored(broken, END), command);
+      await assert.rejects(verifyArchive({ store: broken }), command);
+      await assertRestores(broken, program, last);
+      const { log, producers } = await restored(broken, {
+        kind: "time",
+        timeMs: program.timeOf(last),
+      });
+      await program.check(log, producers, last);
+    }
   });
 });
 

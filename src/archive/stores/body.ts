@@ -1,9 +1,8 @@
 import { createHash } from "node:crypto";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ProglogError } from "../../base/index.ts";
+import { concatBytes, ProglogError, throwIfAborted } from "../../base/index.ts";
 import { hashStepBytes } from "./limits.ts";
-import type { ObjectBody } from "./object-store.ts";
-import { throwIfAborted } from "./retry.ts";
+import type { ObjectBody, StoredObject } from "./object-store.ts";
 
 /** The body of an object that is in memory. */
 export function bodyOf(bytes: Uint8Array): ObjectBody {
@@ -43,4 +42,19 @@ export async function* checkedChunks(
     throwIfAborted(signal);
   }
   if (sizeBytes !== body.sizeBytes) throw bodyChanged(key);
+}
+
+/** The bytes of an object; undefined if it has more than `bytesMax`. */
+export async function bytesOf(
+  { chunks }: Pick<StoredObject, "chunks">,
+  bytesMax: number,
+): Promise<Uint8Array | undefined> {
+  const all: Uint8Array[] = [];
+  let length = 0;
+  for await (const chunk of chunks) {
+    length += chunk.length;
+    if (length > bytesMax) return undefined;
+    all.push(chunk);
+  }
+  return concatBytes(all);
 }

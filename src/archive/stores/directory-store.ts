@@ -1,14 +1,23 @@
 import { createHash, randomUUID } from "node:crypto";
 import * as fs from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { assert, type Clock, printable, ProglogError } from "../../base/index.ts";
+import {
+  assert,
+  type Clock,
+  misconfigured,
+  printable,
+  ProglogError,
+  throwIfAborted,
+} from "../../base/index.ts";
 import { giveToOwner, ownersDisk, realDisk, syncDirectory } from "../../log/index.ts";
 import { bodyOf, checkedChunks } from "./body.ts";
+import { isCopyNewer, type Numbered, numbered } from "./copied-head.ts";
 import {
   errnoOf,
   FILE_MODE,
   fileChunks,
   fileError,
+  once,
   rangeIn,
   unlessMissing,
   writeChunks,
@@ -22,18 +31,9 @@ import type {
   ObjectStore,
   StoredObject,
 } from "./object-store.ts";
-import { throwIfAborted } from "./retry.ts";
 
 /** The names of files that are being written begin with this. */
 const PARTIAL = ".partial-";
-const NUMBERED = /^(.+)\.([1-9]\d{0,14})$/;
-
-/** A file of an object at the top. A name without a number, as from a tar file, has the number 0. */
-interface Numbered {
-  readonly name: string;
-  readonly key: string;
-  readonly number: number;
-}
 
 /**
  * Objects as files. The directory is created at the first write; its parent must exist, as a bucket
@@ -169,8 +169,7 @@ export class DirectoryStore implements ObjectStore {
     if (names !== undefined) return names;
     const parent = dirname(this.#root);
     if ((await fs.stat(parent).catch(unlessMissing)) !== undefined) return [];
-    throw new ProglogError(
-      "CONFIGURATION",
+    throw misconfigured(
       `${this.location} cannot be used: ${printable(parent)} does not exist. Create or mount it`,
     );
   }
@@ -185,9 +184,10 @@ export class DirectoryStore implements ObjectStore {
     key: string,
   ): Promise<{ number: number; version: string; bytes: Uint8Array } | undefined> {
     for (let reads = 0; reads < replacedReadsMax; reads++) {
-      const [newest] = await this.#filesOf(key);
+      const files = await this.#filesOf(key);
+      const [newest] = files;
       if (newest === undefined) return undefined;
-      const bytes = await fs.readFile(this.#pathOf(newest.name)).catch(unlessMissing);
+      const bytes = await this.#newestContent(files).catch(unlessMissing);
       if (bytes === undefined) continue;
       return { number: newest.number, version: versionOf(newest.number, bytes), bytes };
     }
@@ -195,6 +195,15 @@ export class DirectoryStore implements ObjectStore {
       "UNAVAILABLE",
       `${key} in ${this.location} changes too often to be read`,
     );
+  }
+
+  async #newestContent(files: readonly Numbered[]): Promise<Uint8Array | undefined> {
+    let newest: Uint8Array | undefined;
+    for (const { name } of files) {
+      const bytes = await fs.readFile(this.#pathOf(name));
+      if (newest === undefined || isCopyNewer(bytes, newest)) newest = bytes;
+    }
+    return newest;
   }
 
   async #getNumbered(key: string, options: GetOptions): Promise<StoredObject | undefined> {
@@ -286,17 +295,7 @@ export class DirectoryStore implements ObjectStore {
   }
 }
 
-function numbered(name: string): Numbered {
-  const [, key = name, number = "0"] = NUMBERED.exec(name) ?? [];
-  return { name, key, number: Number(number) };
-}
-
 /** Numbers begin again after a deletion, so the content is a part of the version. */
 function versionOf(number: number, bytes: Uint8Array): string {
   return `${number}-${createHash("sha256").update(bytes).digest("hex")}`;
-}
-
-// eslint-disable-next-line @typescript-eslint/require-await -- the port needs an asynchronous iterable
-async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes;
 }

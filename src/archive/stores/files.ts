@@ -1,10 +1,15 @@
 /** What the stores on a file system share. */
 import { open } from "node:fs/promises";
 import type { FileHandle } from "node:fs/promises";
-import { isError, printable, ProglogError } from "../../base/index.ts";
+import {
+  isError,
+  misconfigured,
+  printable,
+  ProglogError,
+  throwIfAborted,
+} from "../../base/index.ts";
 import { fileChunkBytes, fileWriteBytes } from "./limits.ts";
 import type { GetOptions } from "./object-store.ts";
-import { throwIfAborted } from "./retry.ts";
 
 /** Like a data directory: for the owner and the group only. */
 export const FILE_MODE = 0o640;
@@ -38,9 +43,7 @@ export function fileError(location: string, cause: unknown): unknown {
   const words = NEEDS_OPERATOR[errno];
   return words === undefined
     ? new ProglogError("UNAVAILABLE", `${location} failed: ${reason}`, { cause })
-    : new ProglogError("CONFIGURATION", `${location} cannot be used: ${words} (${reason})`, {
-        cause,
-      });
+    : misconfigured(`${location} cannot be used: ${words} (${reason})`, cause);
 }
 
 /** For `catch`: a missing file gives undefined. */
@@ -105,4 +108,9 @@ export async function writeChunks(
     if (gatheredBytes >= fileWriteBytes) await write();
   }
   if (gatheredBytes > 0) await write();
+}
+
+// oxlint-disable-next-line typescript/require-await -- the port needs an asynchronous iterable
+export async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
+  yield bytes;
 }

@@ -3,11 +3,14 @@
  *
  * Every failure is a `ProglogError`. `UNAVAILABLE` may pass, and a write that fails with it may
  * still take effect later. `CONFIGURATION` (credentials, a missing bucket) and `RESOURCE_EXHAUSTED`
- * (a full disk) need an operator. A store does not retry: its caller knows what may be repeated.
+ * (a full disk) need an operator. A store does not retry: its caller knows what may be repeated,
+ * and `retryingStore` does it for reads.
  */
 export interface ObjectStore {
   /** For messages; it has no credentials. */
   readonly location: string;
+  /** The location and the flags that a suggested command needs, quoted. Default: the location. */
+  readonly commandWords?: string | undefined;
   /** Whether `put` sends the MD5 of a body before its bytes, and reads a body without `md5` twice. */
   readonly needsMd5?: boolean;
   /** Undefined if there is no such object. A range that ends after the object is cut. */
@@ -24,14 +27,24 @@ export interface ObjectStore {
     expected: string | undefined,
     options?: CallOptions,
   ): Promise<string | undefined>;
-  /** All objects whose keys begin with the prefix, in the order of their keys. */
-  list(prefix: string, options?: CallOptions): AsyncIterable<ListedObject>;
+  /** All objects whose keys begin with the prefix, in any order. */
+  list(prefix: string, options?: ListOptions): AsyncIterable<ListedObject>;
   /** A missing object is no error. */
   delete(keys: readonly string[], options?: CallOptions): Promise<void>;
 }
 
 export interface CallOptions {
   readonly signal?: AbortSignal | undefined;
+}
+
+/** Runs a step, and repeats it after failures that may pass. */
+export type Retry = <T>(step: () => Promise<T>) => Promise<T>;
+
+export const NO_RETRY: Retry = (step) => step();
+
+export interface ListOptions extends CallOptions {
+  /** Makes the request for each page, so that the caller can repeat it. */
+  readonly repeat?: Retry | undefined;
 }
 
 export interface GetOptions extends CallOptions {
@@ -62,4 +75,39 @@ export interface ObjectBody {
 export interface ListedObject {
   readonly key: string;
   readonly sizeBytes: number;
+}
+
+/** Passes all calls to another store. A subclass replaces the ones that it changes. */
+export class ForwardingStore implements ObjectStore {
+  readonly location: string;
+  readonly commandWords: string | undefined;
+  readonly needsMd5: boolean;
+  protected readonly inner: ObjectStore;
+
+  constructor(inner: ObjectStore, commandWords: string | undefined = inner.commandWords) {
+    this.inner = inner;
+    this.location = inner.location;
+    this.commandWords = commandWords;
+    this.needsMd5 = inner.needsMd5 ?? false;
+  }
+
+  get(key: string, options?: GetOptions): Promise<StoredObject | undefined> {
+    return this.inner.get(key, options);
+  }
+
+  put(key: string, body: ObjectBody, options?: CallOptions): Promise<void> {
+    return this.inner.put(key, body, options);
+  }
+
+  swap(...call: Parameters<ObjectStore["swap"]>): Promise<string | undefined> {
+    return this.inner.swap(...call);
+  }
+
+  list(prefix: string, options?: ListOptions): AsyncIterable<ListedObject> {
+    return this.inner.list(prefix, options);
+  }
+
+  delete(keys: readonly string[], options?: CallOptions): Promise<void> {
+    return this.inner.delete(keys, options);
+  }
 }

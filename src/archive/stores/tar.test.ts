@@ -9,7 +9,7 @@ import { systemClock } from "../../base/index.ts";
 import { keysIn, LONG, type Objects, read, testReading, text } from "../testing/store-contract.ts";
 import { bodyOf } from "./body.ts";
 import { openStore } from "./open-store.ts";
-import { tarFileOutput, TarWriter } from "./tar-writer.ts";
+import { tarFileOutput, TarWriter } from "./tar.ts";
 
 const env = {};
 
@@ -41,6 +41,15 @@ describe("a tar file as a store", () => {
       }
     },
   );
+
+  test("the folder of its only backup is no part of the keys", async (t) => {
+    const one = { "srv/a/packs/a": LONG, "srv/a/head.3": Buffer.from("h") };
+    const store = openStore(await tarWith(t, one), { env });
+    assert.equal(String(await read(store, "head")), "h");
+    assert.ok((await read(store, "packs/a"))?.equals(LONG));
+    const two = openStore(await tarWith(t, { ...one, "srv/b/head": Buffer.from("h") }), { env });
+    assert.equal(await two.get("head"), undefined);
+  });
 
   test("a file that is cut anywhere, or has a damaged header, is rejected", async (t) => {
     const path = await tarWith(t, { "packs/a": Buffer.alloc(700, 1), head: Buffer.from("h") });

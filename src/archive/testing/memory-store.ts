@@ -1,9 +1,11 @@
 import { createHash } from "node:crypto";
-import { concatBytes, ProglogError } from "../../base/index.ts";
+import { concatBytes, ProglogError, throwIfAborted, unlessAborted } from "../../base/index.ts";
+import { once } from "../stores/files.ts";
 import type {
   CallOptions,
   GetOptions,
   ListedObject,
+  ListOptions,
   ObjectBody,
   ObjectStore,
   StoredObject,
@@ -38,6 +40,8 @@ export class MemoryStore implements ObjectStore {
   requests = 0;
   /** The keys in one answer to a listing. */
   pageKeysMax = 1_000;
+  /** A listing has the order of this text, which must differ for all keys. */
+  sortKeyOf: (key: string) => string = (key) => key;
 
   /** Stores with the same `objects` are clients of one bucket, each with faults of its own. */
   constructor(objects: Map<string, Uint8Array> = new Map()) {
@@ -96,18 +100,24 @@ export class MemoryStore implements ObjectStore {
     });
   }
 
-  async *list(prefix: string, options: CallOptions = {}): AsyncGenerator<ListedObject> {
+  async *list(prefix: string, options: ListOptions = {}): AsyncGenerator<ListedObject> {
+    const repeat: NonNullable<ListOptions["repeat"]> = options.repeat ?? ((request) => request());
     for (let after = ""; ;) {
-      const { page, hasMore } = await this.#request("list", prefix, options, () => {
-        const keys = this.keys(prefix).filter((key) => key > after);
-        const page = keys
-          .slice(0, this.pageKeysMax)
-          .map((key) => ({ key, sizeBytes: this.objects.get(key)?.length ?? 0 }));
-        return { page, hasMore: keys.length > page.length };
-      });
+      const { page, hasMore } = await repeat(() =>
+        this.#request("list", prefix, options, () => {
+          const keys = this.keys(prefix)
+            .map((key) => ({ key, at: this.sortKeyOf(key) }))
+            .filter(({ at }) => at > after)
+            .sort((a, b) => (a.at < b.at ? -1 : 1));
+          const page = keys
+            .slice(0, this.pageKeysMax)
+            .map(({ key }) => ({ key, sizeBytes: this.objects.get(key)?.length ?? 0 }));
+          return { page, hasMore: keys.length > page.length };
+        }),
+      );
       yield* page;
       if (!hasMore) return;
-      after = page.at(-1)?.key ?? after;
+      after = this.sortKeyOf(page.at(-1)?.key ?? "");
     }
   }
 
@@ -124,18 +134,12 @@ export class MemoryStore implements ObjectStore {
     { signal }: CallOptions,
     carryOut: () => T,
   ): Promise<T> {
-    const cancelled = (): ProglogError => ProglogError.from(signal?.reason, "CANCELLED");
-    if (signal?.aborted === true) throw cancelled();
+    throwIfAborted(signal);
     this.requests += 1;
     if (this.intercept === undefined) return carryOut();
     const answer = this.intercept({ method, key, signal }, carryOut);
     // As over a network, a cancelled request may still take effect.
-    return new Promise((resolve, reject) => {
-      const cancel = (): void => reject(cancelled());
-      if (signal?.aborted === true) cancel();
-      signal?.addEventListener("abort", cancel);
-      void answer.then(resolve, reject).finally(() => signal?.removeEventListener("abort", cancel));
-    });
+    return unlessAborted(answer, signal);
   }
 }
 
@@ -146,9 +150,4 @@ function md5Of(bytes: Uint8Array): Buffer {
 /** Like an ETag, it depends only on the content. */
 function versionOf(bytes: Uint8Array): string {
   return md5Of(bytes).toString("hex");
-}
-
-// eslint-disable-next-line @typescript-eslint/require-await -- the port needs an asynchronous iterable
-async function* once(bytes: Uint8Array): AsyncGenerator<Uint8Array> {
-  yield bytes;
 }

@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { describe, test, type TestContext } from "node:test";
-import { type Program, type Server, valueAt } from "../../../test/archive/log-program.ts";
+import { type Program, Server, valueAt } from "../../../test/archive/log-program.ts";
 import {
   assertRestores,
   assertSwept,
@@ -12,14 +12,17 @@ import {
   viewOf,
 } from "../../../test/archive/writer-rig.ts";
 import { DIRECTORY } from "../../../test/log/workload.ts";
-import { ProglogError, seededRandom, silentObserver } from "../../base/index.ts";
+import { type Observer, ProglogError, seededRandom, silentObserver } from "../../base/index.ts";
 import { segmentPath } from "../../log/segment/segment-files.ts";
 import { ProducerTable } from "../../replica/index.ts";
 import { takeOver, takeOverForStart } from "../catalog/claim.ts";
+import { rebuildHead } from "../catalog/rebuild.ts";
 import { readSide } from "../packs/stored.ts";
-import { MemoryStore, storeDown } from "../testing/memory-store.ts";
+import { verifyArchive } from "../restore/verify.ts";
+import { MemoryStore, storeDown, type StoreRequest } from "../testing/memory-store.ts";
 import { ArchiveWriter, type ArchiveWriterOptions } from "./archive-writer.ts";
 import { runBackup } from "./backup.ts";
+import { scrubRequestBytes } from "./limits.ts";
 
 const MINUTE_MS = 60_000;
 
@@ -144,8 +147,8 @@ describe("the continuous writer", () => {
     assert.ok(isPacking);
   });
 
-  test("sends no request while the cluster is idle, and a follower ever fewer", async (t) => {
-    const rig = await leader(t);
+  test("sends no request between two checks while the cluster is idle, and a follower ever fewer", async (t) => {
+    const rig = await leader(t, { limits: { checkIntervalMs: 30 * MINUTE_MS } });
     const follower = await standby(t, { peer: rig });
     await rig.append(1);
     await rig.catchUp();
@@ -323,6 +326,59 @@ describe("the continuous writer", () => {
     });
   }
 
+  test("keeps the erasures of a damaged tail that a gap replaces", async (t) => {
+    const rig = await leader(t);
+    const { program, store, time, server } = rig;
+    const before = program.lastIndex;
+    for (let count = 0; count < 2; count++) await rig.append(1).then(() => rig.catchUp());
+    program.erase(ORDERS, 0, 1);
+    const erasureIndex = program.lastIndex;
+    await rig.catchUp();
+    rig.writer.setLeading(false);
+    store.objects.delete(store.keys("tail/")[1] ?? "");
+    server.source().hold(Infinity);
+    // After the second time, no segment knows the erasure.
+    for (let count = 0; count < 2; count++) await rig.append(60).then(() => rig.purge());
+    await rig.append(20);
+    assert.ok(server.log.firstIndex > erasureIndex);
+    rig.writer.setLeading(true);
+    await time.until(() => rig.events.includes("archive.gap"));
+    const { packs, erasures } = await viewOf(store);
+    assert.equal(packs[0]?.after.index, before + 1);
+    assert.ok(erasures.some(({ index }) => index === erasureIndex));
+  });
+
+  test("repeats only the failed requests of a rewrite", async (t) => {
+    const rig = await leader(t, { program: orders(60), limits: { maintenanceIntervalMs: 5_000 } });
+    const { program, store, time } = rig;
+    // Each request for a pack fails the first time, so a job that began again would never end.
+    const failing = new Set<string>();
+    store.intercept = ({ method, key }, carryOut) => {
+      const request = `${method} ${key}`;
+      if (!key.startsWith("packs/") || failing.delete(request)) return Promise.resolve(carryOut());
+      failing.add(request);
+      return Promise.reject(storeDown());
+    };
+    program.erase(ORDERS, 3, 40);
+    await rig.catchUp();
+    await time.until(() => rig.events.includes("archive.erased"));
+    assert.ok(!rig.events.includes("archive.failed"));
+    assert.deepEqual(keysWith(store, valueAt(ORDERS, 3)), []);
+    await assertRestores(store, program);
+  });
+
+  test("reports a read that always fails, although its other reads succeed", async (t) => {
+    const limits = { maintenanceIntervalMs: 5_000, headPollMs: 100 };
+    const rig = await leader(t, { program: orders(60), limits, onLost: () => assert.fail() });
+    rig.store.intercept = ({ method, key }, carryOut) =>
+      method === "get" && key.startsWith("packs/")
+        ? Promise.reject(storeDown())
+        : Promise.resolve(carryOut());
+    rig.program.erase(ORDERS, 3, 4);
+    await rig.catchUp();
+    await rig.time.until(() => rig.writer.status.problem === storeDown().message, 20_000);
+  });
+
   test("deletes packs after the retention", async (t) => {
     const rig = await leader(t, { program: orders(60), retentionMs: 15 * MINUTE_MS });
     await rig.purge();
@@ -408,6 +464,42 @@ describe("the continuous writer", () => {
     await rig.catchUp();
   });
 
+  test("notices a take-over without an append, if the loss ends the server", async (t) => {
+    let isLost = false;
+    const rig = await leader(t, { onLost: () => (isLost = true) });
+    await takeOverForStart({ store: rig.store, owner: "next" });
+    await rig.time.until(() => isLost, 15_000);
+  });
+
+  for (const when of ["before", "after"]) {
+    test(`sees a take-over ten seconds after an outage that began ${when} its claim, with one read`, async (t) => {
+      let losses = 0;
+      const first = await leader(t);
+      first.writer.setLeading(false);
+      const rig = await standby(t, { peer: first, onLost: () => (losses += 1) });
+      const { store, time, writer } = rig;
+      if (when === "after") await rig.lead();
+      rig.goDown();
+      writer.setLeading(true);
+      await takeOver({ store: first.store, owner: "other" });
+      await time.pass(2 * MINUTE_MS);
+      // The worst moment: an attempt has just failed.
+      let lastMs = 0;
+      store.intercept = () => {
+        lastMs = time.clock.monotonic();
+        return Promise.reject(storeDown());
+      };
+      await time.until(() => lastMs > 0 && time.clock.monotonic() - lastMs > 2_000);
+      store.intercept = ({ method, key }, carryOut) =>
+        method === "get" && key === "head"
+          ? Promise.resolve(carryOut())
+          : Promise.reject(storeDown());
+      await time.until(() => losses === 1, 9_000);
+      const loss = await time.answer(writer.findLoss(new AbortController().signal));
+      assert.match(loss?.message ?? "", /belongs to the cluster other/);
+    });
+  }
+
   test("with other entries, stays stopped also when its log has deleted them", async (t) => {
     const rig = await leader(t, { program: orders(5) });
     rig.writer.setLeading(false);
@@ -445,5 +537,228 @@ describe("the continuous writer", () => {
     const { writer, time } = await standby(t, { store });
     writer.setLeading(true);
     await assert.rejects(time.answer(writer.flush()), /has backups/);
+  });
+});
+
+describe("the leader of a damaged archive", () => {
+  const SCRUBS = { scrubBytesPerSecond: 1e9, limits: { checkIntervalMs: 5_000, pageRowsMax: 2 } };
+  const keyAt = ({ store }: Rig, prefix: string, at: number): string =>
+    store.keys(prefix).at(at) ?? assert.fail(`there is no ${prefix} ${at}`);
+  const flip = ({ store }: Rig, key: string, at: number): void => {
+    const bytes = store.objects.get(key)?.slice() ?? assert.fail();
+    store.objects.set(key, bytes.with(at, (bytes.at(at) ?? 0) ^ 1));
+  };
+  const HARMS: Readonly<Record<string, (rig: Rig, key: string) => unknown>> = {
+    missing: ({ store }, key) => store.objects.delete(key),
+    cut: ({ store }, key) => store.objects.set(key, new Uint8Array(9)),
+    changed: (rig, key) => flip(rig, key, 60),
+  };
+
+  async function withTail(t: TestContext, options: Partial<Options> = SCRUBS): Promise<Rig> {
+    const rig = await leader(t, { program: orders(100), ...options });
+    for (let count = 0; count < 2; count++) await rig.append(1).then(() => rig.catchUp());
+    assert.equal(rig.store.keys("tail/").length, 2);
+    return rig;
+  }
+
+  async function assertRepairs({ time, events, writer, store, program }: Rig): Promise<void> {
+    await time.until(() => events.includes("archive.repaired") && writer.status.problem === null);
+    await time.pass(2_000);
+    await verifyArchive({ store: store.copy() });
+    await assertRestores(store, program);
+    await assertSwept(store);
+  }
+
+  for (const prefix of ["packs/", "pages/", "tail/"]) {
+    for (const [state, harm] of Object.entries(HARMS)) {
+      test(`repairs an object in ${prefix} that is ${state}`, async (t) => {
+        const rig = await withTail(t);
+        harm(rig, keyAt(rig, prefix, -1));
+        await assertRepairs(rig);
+        await assertRestores(rig.store, rig.program, 50);
+        assert.deepEqual(rig.events, ["archive.claimed", "archive.damaged", "archive.repaired"]);
+      });
+    }
+  }
+
+  test("claims it although the row of its last tail object is damaged", async (t) => {
+    const rig = await withTail(t);
+    rig.writer.setLeading(false);
+    flip(rig, keyAt(rig, "tail/", -1), -1);
+    const next = await leader(t, { ...SCRUBS, peer: rig });
+    await next.time.until(() => next.store.keys("tail/").length === 0);
+    await assertRestores(next.store, next.program);
+  });
+
+  test("repairs from segments with other ends, and fills the gap of a rebuilt head", async (t) => {
+    const rig = await withTail(t);
+    rig.writer.setLeading(false);
+    for (const key of ["head", keyAt(rig, "packs/", 0)]) rig.store.objects.delete(key);
+    const { program } = rig;
+    const server = await (await Server.open({ segmentBytesMax: 1_500 })).follow(program);
+    const next = new Rig(t, server, { ...SCRUBS, program, peer: rig });
+    const before = new Map(rig.store.objects);
+    next.writer.setLeading(true);
+    await assert.rejects(
+      next.time.answer(next.writer.flush()),
+      /has packs, but no head.*--rebuild/,
+    );
+    assert.deepEqual(rig.store.objects, before);
+    await rebuildHead({ store: rig.store });
+    rig.store.objects.delete(keyAt(rig, "packs/", 0));
+    await next.time.until(() => next.events.includes("archive.damaged"));
+    await assertRepairs(next);
+    await assertRestores(rig.store, program, 3);
+  });
+
+  test("reports a pack that its log has deleted, keeps archiving, and sees it put back", async (t) => {
+    const gauges = new Map<string, number | undefined>();
+    const observer: Observer = {
+      ...silentObserver,
+      gauge: (name, to) => void gauges.set(name, to),
+    };
+    const rig = await withTail(t, { ...SCRUBS, observer });
+    const { store, time, writer } = rig;
+    await rig.purge();
+    const key = keyAt(rig, "packs/", 0);
+    const bytes = store.objects.get(key) ?? assert.fail();
+    store.objects.delete(key);
+    await time.until(() => writer.status.state === "stopped");
+    assert.match(writer.status.problem ?? "", /^packs.* is missing.* Put the object back/);
+    writer.collect();
+    assert.equal(gauges.get("archive_damaged_objects"), 1);
+    await rig.append(1);
+    await time.answer(writer.flush(undefined, { repairs: true }));
+    await assertRestores(store, rig.program);
+    store.objects.set(key, bytes);
+    await time.until(() => writer.status.state === "archiving", 10_000);
+    await assertRestores(store, rig.program, 3);
+  });
+
+  test("sees within a few checks that a pack with a flipped bit was put back", async (t) => {
+    const rig = await withTail(t, SCRUBS);
+    const { store, time, writer } = rig;
+    await rig.purge();
+    const key = keyAt(rig, "packs/", 0);
+    const bytes = store.objects.get(key) ?? assert.fail();
+    store.objects.set(key, bytes.with(0, (bytes[0] ?? 0) ^ 1));
+    writer.setLeading(false);
+    writer.setLeading(true);
+    await time.until(() => /is damaged/.test(writer.status.problem ?? ""));
+    store.objects.set(key, bytes);
+    await time.until(() => writer.status.state === "archiving", 15_000);
+  });
+
+  test("uploads no erased record again, also if its log has forgotten the erasure", async (t) => {
+    const limits = { ...SCRUBS.limits, maintenanceIntervalMs: 1_000 };
+    const rig = await withTail(t, { limits });
+    const { program, store, time, server } = rig;
+    const value = valueAt(ORDERS, 3);
+    program.erase(ORDERS, 3, 4);
+    await rig.catchUp();
+    await time.until(() => rig.events.includes("archive.erased"));
+    program.removeAll();
+    program.moveLogStart();
+    await rig.catchUp();
+    assert.equal(server.log.committedTopics.table.erasures.count, 0);
+    const seen: string[] = [];
+    store.intercept = (_, carryOut) => {
+      seen.push(...keysWith(store, value));
+      return Promise.resolve(carryOut());
+    };
+    store.objects.delete(keyAt(rig, "packs/", 0));
+    await assertRepairs(rig);
+    assert.deepEqual(seen, []);
+    assert.equal(keysWith(store, valueAt(ORDERS, 2)).length, 1);
+  });
+
+  test("believes no listing and no single read", async (t) => {
+    const rig = await withTail(t);
+    const { store, time } = rig;
+    const before = new Map(store.objects);
+    const read = new Set<string>();
+    store.intercept = <T>({ method, key }: StoreRequest, carryOut: () => T) => {
+      const isHidden = method === "list" || (key !== "head" && !read.has(key));
+      read.add(key);
+      if (isHidden) store.objects.clear();
+      const answer = carryOut();
+      for (const [each, bytes] of before) store.objects.set(each, bytes);
+      return Promise.resolve(answer);
+    };
+    const { requests } = store;
+    await time.pass(20_000);
+    assert.ok(store.requests > requests + 4 * before.size);
+    assert.deepEqual(rig.events, ["archive.claimed"]);
+  });
+
+  test("does not miss a pack that cleanup replaces during the check", async (t) => {
+    const rig = await withTail(t, {
+      limits: { checkIntervalMs: 5_000, maintenanceIntervalMs: 1_000 },
+    });
+    const { store, time } = rig;
+    let isHeld = false;
+    store.intercept = async ({ method, key }, carryOut) => {
+      if (!isHeld && method === "list" && key === "packs/") {
+        isHeld = true;
+        await time.sleep(10_000);
+        assert.ok(rig.events.includes("archive.erased"));
+      }
+      return carryOut();
+    };
+    await time.until(() => isHeld);
+    rig.program.erase(ORDERS, 3, 4);
+    await rig.catchUp();
+    await time.pass(15_000);
+    assert.deepEqual(rig.events, ["archive.claimed", "archive.pack-rewritten", "archive.erased"]);
+  });
+
+  test("reads each object back once, at its rate", async (t) => {
+    const rig = await withTail(t, { ...SCRUBS, scrubBytesPerSecond: scrubRequestBytes });
+    const readAtMs: number[] = [];
+    rig.store.intercept = ({ method, key }, carryOut) => {
+      if (method === "get" && key !== "head") readAtMs.push(rig.time.clock.monotonic());
+      return Promise.resolve(carryOut());
+    };
+    await rig.time.pass(MINUTE_MS);
+    assert.equal(readAtMs.length, rig.store.objects.size - 1);
+    assert.ok(readAtMs.every((ms, at) => ms >= (readAtMs[at - 1] ?? -Infinity) + 1_000));
+  });
+
+  test("checks and repairs in a flush that asks for it", async (t) => {
+    const rig = await withTail(t, {});
+    for (const prefix of ["packs/", "tail/"]) rig.store.objects.delete(keyAt(rig, prefix, 0));
+    await rig.time.answer(rig.writer.flush(undefined, { repairs: true }));
+    await assertRestores(rig.store, rig.program);
+  });
+
+  for (const late of ["tail/", "packs/"]) {
+    test(`begins anew in an emptied place, despite its late upload to ${late}`, async (t) => {
+      const rig = await withTail(t, { intervalMs: late === "tail/" ? 100 : 60_000 });
+      const { store, time } = rig;
+      store.objects.clear();
+      await rig.append(late === "tail/" ? 1 : 40);
+      await time.until(() => store.keys(late).length > 0);
+      assert.ok(!store.objects.has("head"));
+      await time.until(() => store.objects.has("head"));
+      await time.answer(rig.writer.flush());
+      await time.pass(2_000);
+      await assertRestores(store, rig.program);
+      await assertSwept(store);
+    });
+  }
+
+  test("begins anew over the tail of its own log, but not over that of another", async (t) => {
+    const rig = await withTail(t, {});
+    const { store, time } = rig;
+    rig.writer.setLeading(false);
+    for (const key of ["head", ...store.keys("packs/")]) store.objects.delete(key);
+    const other = await standby(t, { peer: rig, program: orders(3) });
+    other.writer.setLeading(true);
+    await assert.rejects(time.answer(other.writer.flush()), /tail objects that this log lacks/);
+    other.writer.setLeading(false);
+    await leader(t, { peer: rig });
+    await time.pass(2_000);
+    await assertRestores(store, rig.program);
+    await assertSwept(store);
   });
 });

@@ -1,20 +1,24 @@
 import {
   labelsBy,
+  onAbort,
   ProglogError,
   silentObserver,
   systemClock,
   systemRandom,
+  throwIfAborted,
 } from "../../base/index.ts";
 import type { ArchiveStatus, Clock, Observer, Random } from "../../base/index.ts";
-import { isDeposed } from "../catalog/catalog.ts";
-import { claim, refusalOf } from "../catalog/claim.ts";
-import type { Claimed } from "../catalog/claim.ts";
+import { commandPorts, isDeposed } from "../catalog/catalog.ts";
+import type { CatalogPorts } from "../catalog/catalog.ts";
+import { checkOwner, claim, inspectForClaim, refusalOf } from "../catalog/claim.ts";
+import type { Claimed, ClaimRequest, FormerArchive } from "../catalog/claim.ts";
 import { NO_OWNER, readHeadSummary } from "../catalog/head.ts";
+import { noArchive } from "../catalog/view.ts";
 import type { PackSource } from "../packs/source.ts";
 import { checkConditions } from "../stores/conditions.ts";
 import type { ObjectStore } from "../stores/object-store.ts";
-import { backoffMs, retrying, throwIfAborted } from "../stores/retry.ts";
-import { claimRetriesMsMax, writerLimits } from "./limits.ts";
+import { retryDelayMs } from "../stores/retry.ts";
+import { requestRetriesMsMax, writerLimits } from "./limits.ts";
 import type { WriterLimits } from "./limits.ts";
 import { Session } from "./session.ts";
 import type { SessionTask } from "./session.ts";
@@ -22,9 +26,10 @@ import { Task } from "./task.ts";
 
 const byTask = labelsBy("task");
 
-/** The order is that of their weight for the status. */
-const TASKS = ["claim", "tail", "packs", "maintenance", "head"] as const;
-type TaskName = "claim" | "head" | SessionTask;
+/** The status shows the problem of the first task that has one. */
+const UPLOADS = ["claim", "tail", "packs"] as const;
+const TASKS = [...UPLOADS, "maintenance", "check", "scrub", "head"] as const;
+type TaskName = "claim" | SessionTask;
 
 export interface ArchiveWriterOptions {
   readonly store: ObjectStore;
@@ -33,10 +38,15 @@ export interface ArchiveWriterOptions {
   readonly intervalMs: number;
   /** How far back a restore can go; 0: without a limit. */
   readonly retentionMs: number;
+  /** The rate at which a leader reads its objects back. Default: it does not. */
+  readonly scrubBytesPerSecond?: number | undefined;
   readonly clock?: Clock | undefined;
   readonly random?: Random | undefined;
   readonly observer?: Observer | undefined;
-  /** Called when a leader finds that another cluster owns the archive, and not again while that lasts. */
+  /**
+   * Called when a leader finds that another cluster owns the archive, or that another log has continued
+   * it, and not again while that lasts. With it, an idle leader reads `head` too.
+   */
   readonly onLost?: ((error: ProglogError) => void) | undefined;
   readonly limits?: Partial<WriterLimits> | undefined;
 }
@@ -72,6 +82,8 @@ export class ArchiveWriter implements AsyncDisposable {
   #waitingSinceMs = 0;
   /** The last reading of `head` outside a session. */
   #polled: { packsEnd: number; commitIndex: number; atMs: number; pauseMs: number } | undefined;
+  /** The archive of the last session. */
+  #former: FormerArchive | undefined;
   #hasCheckedStore = false;
   #hasDiverged = false;
 
@@ -82,6 +94,9 @@ export class ArchiveWriter implements AsyncDisposable {
     this.#random = options.random ?? systemRandom;
     this.#observer = options.observer ?? silentObserver;
     this.#limits = { ...writerLimits, ...options.limits };
+    // Prometheus needs a first value to compute a rate.
+    for (const task of TASKS) this.#observer.count("archive_failures_total", 0, byTask(task));
+    this.#observer.count("archive_repairs_total", 0);
     options.source.hold(0);
     this.#start("head", this.#closing.signal, () => this.#pollHead());
   }
@@ -119,30 +134,74 @@ export class ArchiveWriter implements AsyncDisposable {
     };
   }
 
+  /** Updates the gauges of its problems. */
+  collect(): void {
+    for (const task of TASKS)
+      this.#observer.gauge("archive_failing", Number(this.#problems.has(task)), byTask(task));
+    const damaged = this.#lead === undefined ? undefined : (this.#session?.losses.length ?? 0);
+    this.#observer.gauge("archive_damaged_objects", damaged);
+  }
+
+  /** Whether the archive has entries of another log with this cluster's id. */
+  get hasDiverged(): boolean {
+    return this.#hasDiverged;
+  }
+
+  /**
+   * Reads the archive without changing it. Returns why this server has lost it to another one, or
+   * undefined. Repeats failed requests until the signal is aborted. With `mustExist`, rejects for an empty place.
+   */
+  async findLoss(signal: AbortSignal, mustExist = false): Promise<ProglogError | undefined> {
+    const { store, source } = this.#options;
+    const ports = { store, clock: this.#clock, random: this.#random, signal };
+    try {
+      const request = this.#request(source.clusterId);
+      const patient = commandPorts({ ...ports, giveUpAfterMs: Infinity });
+      await checkOwnerFirst(patient, request);
+      const { listing } = await inspectForClaim(patient, request);
+      if (mustExist && listing === undefined) throw noArchive(store);
+      return undefined;
+    } catch (error) {
+      if (error instanceof ProglogError && refusalOf(error) !== undefined) return error;
+      throw error;
+    }
+  }
+
   /**
    * Resolves when everything that is committed now is archived, or when this server does not lead.
    * Rejects if only an operator can help. While the store is down it waits, so pass a signal.
+   *
+   * With `repairs`, it also compares the listings with `head`, and waits for the repairs that the log can make.
    */
-  async flush(signal?: AbortSignal): Promise<void> {
+  async flush(
+    signal?: AbortSignal,
+    { repairs = false }: { readonly repairs?: boolean } = {},
+  ): Promise<void> {
     const { commitIndex } = this.#options.source;
     if (this.#session === undefined) this.#lead?.task.wake();
     this.#session?.hurry();
     let wake = (): void => undefined;
     const listener = (): void => wake();
     this.#flushes.add(listener);
-    signal?.addEventListener("abort", listener);
+    const release = onAbort(signal, listener);
     try {
+      let checked: Session | undefined;
       while (this.#lead !== undefined) {
-        if (this.#session !== undefined && this.#archivedIndex >= commitIndex) return;
+        const session = this.#session;
+        if (repairs && session !== checked) session?.check();
+        checked = session;
+        const isWhole = session !== undefined && (!repairs || session.isWhole);
+        if (isWhole && this.#archivedIndex >= commitIndex) return;
         throwIfAborted(signal);
-        for (const [name, problem] of this.#problems) {
-          if (name !== "maintenance" && name !== "head" && needsOperator(problem)) throw problem;
+        for (const name of repairs ? [...UPLOADS, "check" as const] : UPLOADS) {
+          const problem = this.#problems.get(name);
+          if (problem !== undefined && needsOperator(problem)) throw problem;
         }
         await new Promise<void>((resolve) => (wake = resolve));
       }
     } finally {
       this.#flushes.delete(listener);
-      signal?.removeEventListener("abort", listener);
+      release();
     }
   }
 
@@ -158,14 +217,23 @@ export class ArchiveWriter implements AsyncDisposable {
   }
 
   get #problem(): ProglogError | undefined {
-    return TASKS.map((name) => this.#problems.get(name)).find((problem) => problem !== undefined);
+    const first = (names: readonly TaskName[]): ProglogError | undefined =>
+      names.map((name) => this.#problems.get(name)).find((problem) => problem !== undefined);
+    const damage = this.#session?.damage;
+    // While a repair is possible, the reason of its failure says more than the damage.
+    return first(damage !== undefined && needsOperator(damage) ? UPLOADS : TASKS) ?? damage;
   }
 
   #start(name: TaskName, signal: AbortSignal, step: () => Promise<number>): Task {
     const onOutcome = (error: ProglogError | undefined): undefined => {
-      this.#note(name, error);
+      // A session has its own task `head`, whose outcome counts instead.
+      if (name !== "head" || this.#session === undefined) this.#note(name, error);
     };
-    const task = new Task({ clock: this.#clock, random: this.#random, signal, step, onOutcome });
+    // Until a claim shows a loss, the server acknowledges appends that no archive gets.
+    const isUrgent = name === "claim" && this.#options.onLost !== undefined;
+    const backoffMsMax = isUrgent ? this.#limits.headPollMs : undefined;
+    const ports = { clock: this.#clock, random: this.#random, signal };
+    const task = new Task({ ...ports, step, onOutcome, backoffMsMax });
     const ended = task.ended.then(() => void this.#running.delete(ended));
     this.#running.add(ended);
     return task;
@@ -201,12 +269,11 @@ export class ArchiveWriter implements AsyncDisposable {
   async #serve(leading: AbortSignal): Promise<number> {
     const { source, intervalMs, retentionMs } = this.#options;
     const stop = new AbortController();
-    const end = (): void => stop.abort();
-    leading.addEventListener("abort", end);
+    const release = onAbort(leading, () => stop.abort());
     try {
       const claimed = await this.#claim(stop.signal);
       throwIfAborted(stop.signal);
-      const { head } = claimed.catalog;
+      const { head } = (this.#former = claimed.catalog);
       source.hold(head.packsEnd);
       this.#hasDiverged = false;
       this.#archivedIndex = Math.max(0, claimed.chain.nextIndex - 1);
@@ -223,6 +290,8 @@ export class ArchiveWriter implements AsyncDisposable {
         retentionMs,
         stop,
         limits: this.#limits,
+        scrubBytesPerSecond: this.#options.scrubBytesPerSecond ?? 0,
+        confirmsWhenIdle: this.#options.onLost !== undefined,
         onArchived: (index, appendedAt) => {
           if (!stop.signal.aborted) this.#archived(index, appendedAt);
         },
@@ -238,9 +307,9 @@ export class ArchiveWriter implements AsyncDisposable {
         this.#session = undefined;
         this.#problems.clear();
       }
-      return backoffMs(1, this.#random);
+      return retryDelayMs(1, this.#random);
     } finally {
-      leading.removeEventListener("abort", end);
+      release();
     }
   }
 
@@ -250,21 +319,22 @@ export class ArchiveWriter implements AsyncDisposable {
     const { clusterId: owner } = await source.barrier(signal);
     if (owner === NO_OWNER)
       throw new ProglogError("UNAVAILABLE", "this server has no cluster id yet");
-    if (!this.#hasCheckedStore) await checkConditions(store, { signal, random });
+    const patience = { giveUpAfterMs: requestRetriesMsMax, sharesProgress: false };
+    const ports = commandPorts({ store, clock: this.#clock, random, signal, ...patience });
+    if (this.#options.onLost !== undefined) await checkOwnerFirst(ports, this.#request(owner));
+    if (!this.#hasCheckedStore) await checkConditions(store, ports);
     this.#hasCheckedStore = true;
-    const { pageRowsMax } = this.#limits;
-    // A claim writes `head` twice, and a store may accept only one write a second. A claim that began
-    // again after that refusal would never end. The tasks of the session repeat their own steps.
-    let giveUpAfterMs = claimRetriesMsMax;
-    const retry = <T>(step: () => Promise<T>): Promise<T> =>
-      retrying(step, { clock: this.#clock, random, signal, giveUpAfterMs });
-    const claimed = await claim(
-      { store, random, signal, pageRowsMax, retry },
-      // A log with other entries must not pass the comparison by deleting them.
-      { kind: "continuous", owner, log: source, allowsGap: !this.#hasDiverged },
-    );
-    giveUpAfterMs = 0;
-    return claimed;
+    // While the store is down, the backoff of the task is enough: each attempt sends a whole pack.
+    const retry: typeof ports.retry = (step) =>
+      this.#problems.has("packs") ? step() : ports.retry(step);
+    return claim({ ...ports, retry, pageRowsMax: this.#limits.pageRowsMax }, this.#request(owner));
+  }
+
+  #request(owner: string): ClaimRequest {
+    // A log with other entries must not pass the comparison by deleting them.
+    const allowsGap = !this.#hasDiverged;
+    const beginsAnew = { former: this.#former };
+    return { kind: "continuous", owner, log: this.#options.source, allowsGap, beginsAnew };
   }
 
   #archived(index: number, appendedAt: number): void {
@@ -291,18 +361,29 @@ export class ArchiveWriter implements AsyncDisposable {
   #report(task: TaskName, error: ProglogError): void {
     const refusal = refusalOf(error);
     const fields = { task, code: error.code, reason: error.message };
+    if (refusal === undefined) {
+      this.#observer.log(needsOperator(error) ? "error" : "warn", "archive.failed", fields);
+      return;
+    }
     if (refusal === "diverged") {
       this.#hasDiverged = true;
       this.#observer.log("error", "archive.diverged", fields);
-    } else if (refusal === "foreign") {
-      this.#observer.log("error", "archive.lost", fields);
-      this.#options.onLost?.(error);
-    } else this.#observer.log(needsOperator(error) ? "error" : "warn", "archive.failed", fields);
+    } else this.#observer.log("error", "archive.lost", fields);
+    this.#options.onLost?.(error);
   }
 
   #changed(): void {
     for (const listener of this.#flushes) listener();
   }
+}
+
+/** Shows a take-over with one read. A whole claim takes long with a slow store, and needs one that accepts writes. */
+async function checkOwnerFirst(
+  { store, signal }: CatalogPorts,
+  request: ClaimRequest,
+): Promise<void> {
+  const head = await readHeadSummary(store, { signal });
+  if (head !== undefined) checkOwner(store, head, request);
 }
 
 /** Damage in the log is repaired. Damage in the archive has the key of its object. */

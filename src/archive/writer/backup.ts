@@ -1,8 +1,7 @@
 import { AssertionError, ProglogError, systemClock } from "../../base/index.ts";
-import { Catalog, emptyState } from "../catalog/catalog.ts";
+import { Catalog, commandPorts, emptyState } from "../catalog/catalog.ts";
+import type { CatalogPorts, CommandOptions } from "../catalog/catalog.ts";
 import { claim } from "../catalog/claim.ts";
-import { commandPorts } from "../catalog/command.ts";
-import type { CommandOptions } from "../catalog/command.ts";
 import { objectBytes } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
@@ -54,11 +53,11 @@ export interface BackupSummary {
  * continues after the packs that this one has listed.
  */
 export async function runBackup(options: BackupOptions): Promise<BackupSummary> {
-  const ports = { ...commandPorts(options), pageRowsMax: options.limits?.pageRowsMax };
-  const { store, random, signal, retry } = ports;
+  const ports = portsOf(options);
+  const { store, signal, retry } = ports;
   const { source } = options;
   const { clusterId: owner } = await retry(() => source.barrier(signal));
-  await retry(() => checkConditions(store, { signal, random }));
+  await checkConditions(store, ports);
   const { catalog } = await claim(ports, { kind: "backup", owner, log: source, allowsGap: true });
   return new BackupRun(options, catalog, false).run();
 }
@@ -81,15 +80,16 @@ export async function runOneTimeBackup(options: OneTimeBackupOptions): Promise<B
     put: (key, body, call) => output.put(key, body, call),
     swap: (key, bytes, _, call) => output.put(key, bodyOf(bytes), call).then(() => key),
   };
-  const ports = {
-    ...commandPorts({ ...options, store }),
-    pageRowsMax: options.limits?.pageRowsMax,
-  };
+  const ports = portsOf({ ...options, store });
   const { clusterId, commitIndex } = await ports.retry(() => source.barrier(ports.signal));
   const state = emptyState("backup", clusterId, ports.random);
   const head = { ...state.head, epoch: 1, goalIndex: commitIndex };
   const catalog = new Catalog(ports, { ...state, head }, undefined);
   return new BackupRun({ ...options, store }, catalog, true).run();
+}
+
+function portsOf(options: BackupOptions): CatalogPorts {
+  return { ...commandPorts(options), pageRowsMax: options.limits?.pageRowsMax };
 }
 
 class BackupRun {

@@ -1,4 +1,4 @@
-import { ProglogError, silentObserver } from "../../base/index.ts";
+import { ProglogError, silentObserver, sleep } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import { SegmentAges } from "../../log/index.ts";
 import type { Cursor, ReplayedState } from "../../log/index.ts";
@@ -8,7 +8,6 @@ import { sweepAll } from "../catalog/sweep.ts";
 import { packsWithErased, packsWithRemoved, rewritePack, stateAfter } from "../packs/cleanup.ts";
 import type { Row } from "../packs/row.ts";
 import { Chain } from "../restore/chain.ts";
-import { wait } from "../stores/retry.ts";
 
 export interface CleanerOptions {
   readonly catalog: Catalog;
@@ -28,8 +27,8 @@ export interface CleanerOptions {
 }
 
 /**
- * Takes erased and expired records out of an archive. A pack that cannot be rewritten does not keep
- * the others from it: its error is thrown last. Calls must not overlap, but packs may be added meanwhile.
+ * Takes erased and expired records out of an archive. If a pack cannot be rewritten, the others still
+ * are, and its error is thrown last. Calls must not overlap, but packs may be added meanwhile.
  */
 export class Cleaner {
   readonly #options: CleanerOptions;
@@ -172,7 +171,7 @@ export class Cleaner {
     const pause =
       bytesPerSecond === Infinity
         ? undefined
-        : (bytes: number) => wait(clock, (1_000 * bytes) / bytesPerSecond, signal);
+        : (bytes: number) => sleep(clock, (1_000 * bytes) / bytesPerSecond, signal);
     const options = { erasures: catalog.head.erasures, removed, pause, signal };
     const pack = await retry(() => rewritePack(store, former, options));
     if (pack === undefined) return;

@@ -28,6 +28,8 @@ export interface WriterLimits {
   readonly examinedPacksMax: number;
   /** The longest time between two sweeps. Only they find the late uploads of former writers. */
   readonly sweepIntervalMs: number;
+  /** The time between two comparisons of the listings with `head`, and between two rounds of the scrub. */
+  readonly checkIntervalMs: number;
   /** A follower reads `head` this often while a closed segment waits, and less often while nothing changes. */
   readonly headPollMs: number;
   /** Default: that of the catalog. */
@@ -47,10 +49,17 @@ export const writerLimits: WriterLimits = {
   rewriteBytesPerSecond: 32 * MiB,
   examinedPacksMax: 600,
   sweepIntervalMs: DAY_MS,
+  checkIntervalMs: 10 * MINUTE_MS,
   headPollMs: 10_000,
 };
 
+/** The scrub reads an intact object again after this time. */
+export const scrubAgainMs: number = 7 * DAY_MS;
+/** What a request counts for the rate of the scrub, so that small objects are read slowly too. */
+export const scrubRequestBytes: number = MiB / 4;
+/** The time between the two reads that show an object to be lost. */
+export const secondReadAfterMs = 500;
 /** How often a backup continues to a later read barrier, because the server deleted records meanwhile. */
 export const backupRoundsMax = 64;
-/** The time for which a server repeats a failed request of a claim, before it begins the claim again. */
-export const claimRetriesMsMax = 2_000;
+/** The time for which a server repeats a failed request, before its task reports that and begins again. */
+export const requestRetriesMsMax = 2_000;

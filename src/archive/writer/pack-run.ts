@@ -1,11 +1,18 @@
-import { ProglogError } from "../../base/index.ts";
+import { hasCode, ProglogError } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
-import type { KnownErasure } from "../../log/index.ts";
+import type { Frames, KnownErasure } from "../../log/index.ts";
+import { encodeFrames } from "../../log/index.ts";
 import type { Catalog } from "../catalog/catalog.ts";
-import { readArchive } from "../catalog/view.ts";
+import { readIntactPart } from "../catalog/view.ts";
+import * as limits from "../limits.ts";
+import { stateAfter } from "../packs/cleanup.ts";
+import type { StateOptions } from "../packs/cleanup.ts";
 import type { Pack } from "../packs/pack.ts";
+import { PackBuilder } from "../packs/pack.ts";
 import type { Row } from "../packs/row.ts";
 import type { BackupSource } from "../packs/source.ts";
+import { readObject } from "../packs/stored.ts";
+import type { ReadableStore } from "../packs/stored.ts";
 
 /** Entries that the log deleted before they were in a pack: from `fromIndex` to `toIndex`. */
 export interface Gap {
@@ -142,7 +149,7 @@ export class PackRun {
     const first = pack.facts.before.index;
     const isGap = formerEnd > 0 && first > formerEnd;
     // No pack will have the erasures in the gap, nor those of a tail that could not become a pack.
-    const known = isGap ? [...pack.earlierErasures, ...((await tailErasures(catalog)) ?? [])] : [];
+    const known = isGap ? [...pack.earlierErasures, ...(await tailErasures(catalog)).found] : [];
     const missed = known.filter(({ index }) => index >= formerEnd && index < first);
     const row = await catalog.upload(pack);
     onUploaded(row);
@@ -173,15 +180,49 @@ export class PackRun {
   }
 }
 
-/** The erasures in the stored tail; undefined if it is damaged. */
-export async function tailErasures(catalog: Catalog): Promise<readonly KnownErasure[] | undefined> {
+/** The erasures in the intact objects of the stored tail, and whether all objects are intact. */
+export async function tailErasures(
+  catalog: Catalog,
+): Promise<{ readonly found: readonly KnownErasure[]; readonly isWhole: boolean }> {
   const { store, signal, retry } = catalog.ports;
-  if (catalog.head.tails.length === 0) return [];
+  if (catalog.head.tails.length === 0) return { found: [], isWhole: true };
   try {
-    const view = await retry(() => readArchive(store, { signal }));
-    return view?.erasures.slice(view.head.erasures.length);
+    const view = await retry(() => readIntactPart(store, { signal }));
+    const found = view?.erasures.slice(view.head.erasures.length) ?? [];
+    return { found, isWhole: view !== undefined && view.damage === undefined };
   } catch (error) {
-    if (error instanceof ProglogError && error.code === "DATA_LOSS") return undefined;
-    throw error;
+    if (!hasCode(error, "DATA_LOSS")) throw error;
+    return { found: [], isWhole: false };
   }
+}
+
+/**
+ * The pack after `last`, in memory, from the first of the tail objects that continue it. It is for
+ * entries that the log no longer has.
+ */
+export async function packOfTail(
+  store: ReadableStore,
+  last: Row,
+  tail: readonly Row[],
+  options: StateOptions,
+): Promise<Pack> {
+  const state = await stateAfter(store, [last], last.after.index - 1, options);
+  const builder = await PackBuilder.after(state.marker());
+  const chunks: Uint8Array[] = [];
+  const frames = ({ entries }: Frames): void => {
+    // A tail object can begin inside the last pack.
+    const later = entries.filter(({ index }) => index >= builder.entries.after.index);
+    if (later.length === 0) return;
+    const step = encodeFrames(later);
+    builder.add(step);
+    chunks.push(step.bytes);
+  };
+  let needs = 0;
+  for (const row of tail) {
+    const isFull = builder.entries.logBytes + row.sectionBytes.log > limits.packBytesMax;
+    if (isFull && chunks.length > 0) break;
+    await readObject(store, row, { frames }, options);
+    needs = Math.max(needs, row.needs);
+  }
+  return builder.finish(needs, () => chunks);
 }

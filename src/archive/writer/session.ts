@@ -1,23 +1,29 @@
 import { labelsBy, ProglogError } from "../../base/index.ts";
-import type { Clock, Observer, Random } from "../../base/index.ts";
+import type { Clock, Fields, Observer, Random } from "../../base/index.ts";
 import { isDeposed } from "../catalog/catalog.ts";
 import type { Catalog } from "../catalog/catalog.ts";
 import type { Claimed } from "../catalog/claim.ts";
 import { sweepTail } from "../catalog/sweep.ts";
+import { undefinedIfDamaged } from "../packs/cleanup.ts";
 import type { NamedPack, Pack } from "../packs/pack.ts";
-import { objectBytes } from "../packs/row.ts";
+import { objectBytes, TAIL_PREFIX } from "../packs/row.ts";
 import type { Row } from "../packs/row.ts";
 import type { PackSource } from "../packs/source.ts";
-import { packOfTail } from "../packs/tail-pack.ts";
+import { isMissingObject } from "../packs/stored.ts";
 import { Reading } from "../restore/reading.ts";
 import { Cleaner, isLasting } from "./cleaner.ts";
 import type { WriterLimits } from "./limits.ts";
-import { gapsAfter, PackRun, tailErasures } from "./pack-run.ts";
+import { gapsAfter, packOfTail, PackRun, tailErasures } from "./pack-run.ts";
+import type { Gap } from "./pack-run.ts";
+import { repair, repairsOf } from "./repair.ts";
+import type { Repair } from "./repair.ts";
+import { neededFor, Scrubber } from "./scrubber.ts";
+import type { Loss, Needed } from "./scrubber.ts";
 import { Task } from "./task.ts";
 
 const byObject = labelsBy("object");
 
-export type SessionTask = "tail" | "packs" | "maintenance";
+export type SessionTask = "tail" | "packs" | "maintenance" | "check" | "scrub" | "head";
 
 export interface SessionOptions {
   readonly claimed: Claimed;
@@ -27,7 +33,10 @@ export interface SessionOptions {
   readonly observer: Observer;
   readonly intervalMs: number;
   readonly retentionMs: number;
+  readonly scrubBytesPerSecond: number;
   readonly limits: WriterLimits;
+  /** Whether it reads `head` also while it uploads nothing, to notice a successor before the next append. */
+  readonly confirmsWhenIdle: boolean;
   /** Ends the session. Its signal is that of the catalog. */
   readonly stop: AbortController;
   /** The archive has the entries up to this index. The last one was appended at this time. */
@@ -38,9 +47,9 @@ export interface SessionOptions {
 }
 
 /**
- * The work of a leader from its claim until it is deposed or no longer leads. Three tasks run side by
- * side, so that a large pack or a rewrite never delays the tail. None sends a request unless something
- * is due.
+ * The work of a leader from its claim until it is deposed or no longer leads. Its tasks run side by
+ * side, so that a large pack, a rewrite or a check never delays the tail. None sends a request unless
+ * something is due.
  */
 export class Session {
   /** Resolves when all tasks have ended. */
@@ -48,9 +57,14 @@ export class Session {
   readonly #options: SessionOptions;
   readonly #catalog: Catalog;
   readonly #cleaner: Cleaner;
-  readonly #tasks: Readonly<Record<SessionTask, Task>>;
-  /** The index after each tail object that counts. */
-  #tailEnds: number[];
+  readonly #scrubber: Scrubber;
+  readonly #tasks: Readonly<Record<Exclude<SessionTask, "scrub" | "head">, Task>>;
+  /** The tail objects that count, each with the index after it. */
+  #tail: (Needed & { readonly nextIndex: number })[];
+  /** Packs must reach this index to replace a tail that has lost an object. */
+  #brokenTailEnd = 0;
+  /** The number of comparisons that `check` has asked for, and that number when the last one began. */
+  readonly #checks = { asked: 0, done: 0 };
   #tailEnd: number;
   /** An upload that failed is repeated unchanged, because it may still take effect. */
   #unconfirmed: NamedPack | undefined;
@@ -74,7 +88,7 @@ export class Session {
     const { catalog, chain, end } = claimed;
     this.#options = options;
     this.#catalog = catalog;
-    this.#tailEnds = chain.objects.map(({ nextIndex }) => nextIndex);
+    this.#tail = [...chain.objects];
     this.#tailEnd = this.#unsearchedEnd = chain.nextIndex;
     this.#listedEnd = this.#sweptEnd = catalog.head.packsEnd;
     this.#cleaner = new Cleaner({
@@ -91,12 +105,25 @@ export class Session {
       onErased: (ranges) => observer.log("info", "archive.erased", { ranges }),
       onExpired: (packs) => observer.log("info", "archive.packs-expired", { packs }),
     });
+    this.#scrubber = new Scrubber({
+      catalog,
+      clock,
+      tail: () => this.#tail.filter(({ nextIndex }) => nextIndex > this.#packsEnd),
+      bytesPerSecond: options.scrubBytesPerSecond,
+      lostAgainMs: limits.checkIntervalMs,
+      onLost: (losses) => this.#lost(losses),
+    });
     this.#tasks = {
       tail: this.#start("tail", () => this.#uploadTail()),
       packs: this.#start("packs", () => this.#uploadPacks()),
       maintenance: this.#start("maintenance", () => this.#maintain()),
+      check: this.#start("check", () => this.#compare()),
     };
-    this.ended = Promise.all(Object.values(this.#tasks).map(({ ended }) => ended));
+    if (chain.missingIndex !== undefined) this.#replaceTail();
+    const tasks = Object.values(this.#tasks);
+    if (options.scrubBytesPerSecond > 0) tasks.push(this.#start("scrub", () => this.#scrub()));
+    if (options.confirmsWhenIdle) tasks.push(this.#start("head", () => this.#confirm()));
+    this.ended = Promise.all(tasks.map(({ ended }) => ended));
   }
 
   /** Uploads what is committed without waiting for the interval or a backoff. */
@@ -105,16 +132,45 @@ export class Session {
     this.#tasks.packs.wake();
   }
 
+  /** The objects that are known to be missing or damaged. */
+  get losses(): readonly Loss[] {
+    return this.#scrubber.losses;
+  }
+
+  /** The losses in words. If this server cannot repair one, the error has its key. */
+  get damage(): ProglogError | undefined {
+    const { losses } = this;
+    if (losses[0] === undefined) return undefined;
+    const repairable = new Set(this.#repairs().map(({ lost }) => lost));
+    const lasting = losses.filter(({ row }) => row?.kind === "pack" && !repairable.has(row));
+    return damageOf(this.#catalog.ports.store.location, losses, lasting);
+  }
+
+  /** Compares the listings with `head` at once. */
+  check(): void {
+    this.#checks.asked += 1;
+    this.#tasks.check.wake();
+  }
+
+  /** Whether that comparison has ended, and everything that this server can repair is repaired. */
+  get isWhole(): boolean {
+    const isChecked = this.#checks.done === this.#checks.asked;
+    const hasPages = !this.losses.some(({ page }) => page !== undefined);
+    return isChecked && hasPages && this.#brokenTailEnd === 0 && this.#repairs().length === 0;
+  }
+
   #start(name: SessionTask, step: () => Promise<number>): Task {
     const { clock, random, stop, limits } = this.#options;
     const onOutcome = (error: ProglogError | undefined): number | undefined => {
       if (isDeposed(error)) stop.abort(error);
       else this.#options.onOutcome(name, error);
       // Damage stays for long, and each attempt would download the pack again.
-      const waitsForRound = name === "maintenance" && error !== undefined && isLasting(error);
+      const downloads = name === "maintenance" || name === "scrub";
+      const waitsForRound = downloads && error !== undefined && isLasting(error);
       return waitsForRound ? limits.maintenanceIntervalMs : undefined;
     };
-    return new Task({ clock, random, signal: stop.signal, step, onOutcome });
+    const backoffMsMax = name === "head" ? limits.headPollMs : undefined;
+    return new Task({ clock, random, signal: stop.signal, step, onOutcome, backoffMsMax });
   }
 
   get #packsEnd(): number {
@@ -124,6 +180,11 @@ export class Session {
   /** The index after the last archived entry. */
   get #nextIndex(): number {
     return Math.max(this.#tailEnd, this.#packsEnd);
+  }
+
+  async #confirm(): Promise<number> {
+    await this.#catalog.confirm();
+    return this.#options.limits.headPollMs;
   }
 
   async #uploadTail(): Promise<number> {
@@ -141,7 +202,7 @@ export class Session {
     await this.#catalog.confirm();
     this.#unconfirmed = undefined;
     this.#tailEnd = row.after.index;
-    this.#tailEnds.push(row.after.index);
+    this.#tail.push({ ...neededFor(row), nextIndex: row.after.index });
     if (row.erasureCount > 0) this.#erasuresEnd = row.after.index;
     // The sweep after a pack may have come before this object.
     if (row.after.index <= this.#packsEnd) this.#sweptEnd = 0;
@@ -210,11 +271,11 @@ export class Session {
         const { packs, tail } = reading.view;
         const last = packs.at(-1);
         if (last?.after.index !== this.#packsEnd || tail.length === 0) return undefined;
-        return packOfTail(store, last, tail, { above: source.newState(), signal });
+        return packOfTail(reading.store, last, tail, { above: source.newState(), signal });
       });
     } catch (error) {
-      if (error instanceof ProglogError && error.code === "DATA_LOSS") return undefined;
-      throw error;
+      undefinedIfDamaged(error);
+      return undefined;
     }
   }
 
@@ -225,7 +286,7 @@ export class Session {
     const last = packs.at(-1);
     if (last === undefined || head.packsEnd < source.firstIndex) return source.commitIndex;
     const isTailLong =
-      this.#tailEnds.length >= limits.tailObjectsMax ||
+      this.#tail.length >= limits.tailObjectsMax ||
       head.tails.length >= limits.tailEpochsMax ||
       clock.now() - last.after.appendedAt >= limits.tailAgeMsMax;
     // A pack that ends with a tail object replaces the whole tail.
@@ -234,15 +295,15 @@ export class Session {
   }
 
   #listed(): void {
-    const { source, observer, limits, onArchived } = this.#options;
+    const { source, limits, onArchived } = this.#options;
     const { packs, head } = this.#catalog;
-    for (const { fromIndex, toIndex } of gapsAfter(packs, this.#listedEnd)) {
-      observer.count("archive_gaps_total");
-      const fields = { from_index: fromIndex, to_index: toIndex, reason: GAP_REASON };
-      observer.log("error", "archive.gap", fields);
-    }
+    for (const gap of gapsAfter(packs, this.#listedEnd)) this.#reportGap(gap, GAP_REASON);
     const hasPassedTail = head.packsEnd >= this.#tailEnd;
-    this.#tailEnds = this.#tailEnds.filter((end) => end > head.packsEnd);
+    this.#tail = this.#tail.filter(({ nextIndex }) => nextIndex > head.packsEnd);
+    if (this.#brokenTailEnd > 0 && this.#brokenTailEnd <= head.packsEnd) {
+      this.#brokenTailEnd = 0;
+      this.#repaired({ object: "tail" });
+    }
     this.#listedEnd = head.packsEnd;
     source.hold(head.packsEnd);
     onArchived(head.packsEnd - 1, packs.at(-1)?.after.appendedAt ?? 0);
@@ -253,7 +314,77 @@ export class Session {
       this.#tasks.maintenance.wake();
   }
 
-  /** Erasure, retention and the sweep. */
+  #reportGap({ fromIndex, toIndex }: Gap, reason: string): void {
+    const { observer } = this.#options;
+    observer.count("archive_gaps_total");
+    observer.log("error", "archive.gap", { from_index: fromIndex, to_index: toIndex, reason });
+  }
+
+  async #compare(): Promise<number> {
+    const { asked } = this.#checks;
+    await this.#scrubber.compare();
+    this.#checks.done = asked;
+    return this.#options.limits.checkIntervalMs;
+  }
+
+  async #scrub(): Promise<number> {
+    return (await this.#scrubber.readNext()) ? 0 : this.#options.limits.checkIntervalMs;
+  }
+
+  #lost(losses: readonly Loss[]): void {
+    const fields = { objects: losses.length, reason: this.damage?.message ?? "" };
+    this.#options.observer.log("error", "archive.damaged", fields);
+    if (losses.some(({ key }) => key.startsWith(TAIL_PREFIX))) this.#replaceTail();
+    this.#tasks.maintenance.wake();
+  }
+
+  /** The log is held from the end of the packs on, so it has all entries of the tail. */
+  #replaceTail(): void {
+    this.#forcedEnd = this.#brokenTailEnd = this.#tailEnd;
+    this.#tasks.packs.wake();
+  }
+
+  #repairs(): Repair[] {
+    const lost = new Set(this.losses.map(({ key }) => key));
+    return repairsOf(this.#catalog.packs, lost, this.#options.source);
+  }
+
+  /** Returns the first failure that a repetition would not end, so that it stops no other work. */
+  async #repairAll(): Promise<ProglogError | undefined> {
+    const catalog = this.#catalog;
+    await catalog.settle();
+    for (const { key, page } of this.losses) {
+      if (page === undefined) continue;
+      await catalog.restorePage(page);
+      await this.#scrubber.readBack([key]);
+      this.#repaired({ object: "page" });
+    }
+    const failures = new Map<string, ProglogError>();
+    const next = (): Repair | undefined => this.#repairs().find(({ key }) => !failures.has(key));
+    for (let due = next(); due !== undefined; due = next()) {
+      const { fromIndex, lost, key } = due;
+      try {
+        const rows = await repair(catalog, this.#options.source, due);
+        for (const row of rows) this.#count(row);
+        const needs = Math.max(...rows.map((row) => row.needs));
+        this.#repaired({ object: "pack", first_index: fromIndex, exact_from_index: needs });
+        if (lost !== undefined && lost.before.index < fromIndex)
+          this.#reportGap({ fromIndex: lost.before.index, toIndex: fromIndex - 1 }, LOST_REASON);
+      } catch (error) {
+        if (!(error instanceof ProglogError) || !isLasting(error)) throw error;
+        failures.set(key, error);
+      }
+    }
+    return [...failures.values()][0];
+  }
+
+  #repaired(fields: Fields): void {
+    const { observer } = this.#options;
+    observer.count("archive_repairs_total");
+    observer.log("info", "archive.repaired", fields);
+  }
+
+  /** Repair, erasure, retention and the sweep. */
   async #maintain(): Promise<number> {
     const { clock, limits } = this.#options;
     if (clock.monotonic() >= this.#nextRoundAtMs) {
@@ -264,14 +395,27 @@ export class Session {
       this.#catalog.hasGarbage = true;
       this.#nextSweepAtMs = clock.monotonic() + limits.sweepIntervalMs;
     }
-    await this.#cleaner.clean();
+    const failure = await this.#repairAll();
+    try {
+      await this.#cleaner.clean();
+    } catch (error) {
+      // It may have met damage before the scrub.
+      const key = error instanceof ProglogError ? error.details["key"] : undefined;
+      if (key !== undefined && !this.losses.some((loss) => loss.key === key))
+        await this.#scrubber.readBack([key]);
+      throw error;
+    }
+    if (failure !== undefined) throw failure;
     return this.#nextRoundAtMs - clock.monotonic();
   }
 
   /** Asks for a pack if the tail has erasures, or is damaged. That pack wakes the maintenance. */
   async #packErasures(): Promise<void> {
-    if (this.#unsearchedEnd > this.#packsEnd && (await tailErasures(this.#catalog))?.length !== 0)
-      this.#erasuresEnd = Math.max(this.#erasuresEnd, this.#unsearchedEnd);
+    if (this.#unsearchedEnd > this.#packsEnd) {
+      const { found, isWhole } = await tailErasures(this.#catalog);
+      if (found.length > 0 || !isWhole)
+        this.#erasuresEnd = Math.max(this.#erasuresEnd, this.#unsearchedEnd);
+    }
     this.#unsearchedEnd = 0;
     if (this.#erasuresEnd <= this.#packsEnd) return;
     this.#forcedEnd = this.#tailEnd;
@@ -285,6 +429,23 @@ export class Session {
   }
 }
 
+function damageOf(location: string, all: readonly Loss[], lasting: readonly Loss[]): ProglogError {
+  const [{ key, row, error }, ...more] = (lasting.length > 0 ? lasting : all) as [Loss, ...Loss[]];
+  const others = more.length > 0 ? `, and ${more.length} more objects are lost` : "";
+  const what = `${key} in the archive ${location} is ${isMissingObject(error) ? "missing" : "damaged"}${others}`;
+  if (lasting.length === 0 || row === undefined)
+    return new ProglogError("DATA_LOSS", `${what}. The leader uploads the entries again`);
+  const end = new Date(row.after.appendedAt).toISOString();
+  return new ProglogError(
+    "DATA_LOSS",
+    `${what}. The leader no longer has its entries, which end at ${end}, so restores that need them fail. ` +
+      "New records are still archived. Put the object back from a copy, or use another location",
+    { details: { key } },
+  );
+}
+
+const LOST_REASON =
+  "the pack with these entries is lost, and the log has deleted them. A restore cannot go to their time";
 const GAP_REASON =
   "the log deleted these entries before they were in a pack. A restore cannot go to their time. " +
   "Records that they erase may stay in older packs until those expire";

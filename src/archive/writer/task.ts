@@ -1,6 +1,6 @@
-import { AssertionError, ProglogError } from "../../base/index.ts";
+import { onAbort, problemOf, type ProglogError } from "../../base/index.ts";
 import type { Clock, Random } from "../../base/index.ts";
-import { backoffMs } from "../stores/retry.ts";
+import { retryDelayMs } from "../stores/retry.ts";
 
 export interface TaskOptions {
   readonly clock: Clock;
@@ -8,6 +8,8 @@ export interface TaskOptions {
   readonly signal: AbortSignal;
   /** Does what is due, and returns the time until it is called again. */
   readonly step: () => Promise<number>;
+  /** Lowers the longest backoff. */
+  readonly backoffMsMax?: number | undefined;
   /** Called after each step, with its error. It can return a wait that replaces the backoff. */
   readonly onOutcome: (error: ProglogError | undefined) => number | undefined;
 }
@@ -22,7 +24,7 @@ export class Task {
 
   constructor(options: TaskOptions) {
     this.#options = options;
-    options.signal.addEventListener("abort", () => this.wake(), { once: true });
+    onAbort(options.signal, () => this.wake());
     this.ended = this.#run();
   }
 
@@ -33,13 +35,13 @@ export class Task {
   }
 
   async #run(): Promise<void> {
-    const { random, signal, step, onOutcome } = this.#options;
+    const { random, signal, step, onOutcome, backoffMsMax = Infinity } = this.#options;
     const isOver = (): boolean => signal.aborted;
     // The owner's constructor ends first.
     await Promise.resolve();
     for (let failures = 0; !isOver();) {
       this.#isWoken = false;
-      const outcome = await step().catch(asFailure);
+      const outcome = await step().catch(problemOf);
       if (isOver()) return;
       if (typeof outcome === "number") {
         failures = 0;
@@ -47,7 +49,9 @@ export class Task {
         await this.#sleep(outcome);
       } else {
         failures += 1;
-        await this.#sleep(onOutcome(outcome) ?? backoffMs(failures, random));
+        await this.#sleep(
+          onOutcome(outcome) ?? Math.min(backoffMsMax, retryDelayMs(failures, random)),
+        );
       }
     }
   }
@@ -61,10 +65,4 @@ export class Task {
     });
     cancel();
   }
-}
-
-/** No failure of the archive may end the server. */
-function asFailure(error: unknown): ProglogError {
-  if (error instanceof AssertionError) throw error;
-  return ProglogError.from(error);
 }

@@ -1,12 +1,11 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { Adapter, Enforcer, Model } from "casbin";
-import { DEFAULT_TOPIC, isTopicName, ProglogError } from "../../base/index.ts";
+import { DEFAULT_TOPIC, isTopicName, misconfigured, ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import type { Action } from "./fields.ts";
 import { LineIndex } from "./line-index.ts";
 import type { Line, Request } from "./line-index.ts";
 import type { PolicyLine } from "./lines.ts";
-import { invalid } from "./model.ts";
 import type { PolicyModel } from "./model.ts";
 import { samplesOf } from "./pattern-samples.ts";
 
@@ -70,7 +69,10 @@ export class PolicyEnforcer {
         await LineIndex.build(ordered, model, true),
       );
     } catch (cause) {
-      throw invalid(`Casbin cannot load the policy: ${ProglogError.from(cause).message}`, cause);
+      throw misconfigured(
+        `Casbin cannot load the policy: ${ProglogError.from(cause).message}`,
+        cause,
+      );
     }
   }
 
@@ -156,13 +158,17 @@ export class PolicyEnforcer {
 
   /**
    * Whether a line denies the request because of its object. A line that also matches `default`, such as
-   * a last line that denies everything, does not count. Throws like `decide`.
+   * a last line that denies everything, does not count, unless it misses `derived`: a topic with copies of
+   * the object's records. Throws like `decide`.
    */
-  deniesObject(request: Request): boolean {
+  deniesObject(request: Request, derived: string = DEFAULT_TOPIC): boolean {
     if (this.#model.isAllowOnly) return false;
     const [isAllowed, line] = this.#enforce(request, this.#index.candidates(request));
     if (isAllowed || line.length === 0) return false;
-    return this.#enforce([request[0], DEFAULT_TOPIC, request[2]], [line])[1].length === 0;
+    const [subject, , action] = request;
+    return [DEFAULT_TOPIC, derived].some(
+      (other) => this.#enforce([subject, other, action], [line])[1].length === 0,
+    );
   }
 
   /** Whether a decision evaluates few lines, so that it does not hold up the event loop. */
@@ -186,7 +192,7 @@ export class PolicyEnforcer {
     try {
       return this.#enforcer.enforceExSync(...request);
     } catch (cause) {
-      throw invalid(`the model cannot decide: ${ProglogError.from(cause).message}`, cause);
+      throw misconfigured(`the model cannot decide: ${ProglogError.from(cause).message}`, cause);
     }
   }
 }

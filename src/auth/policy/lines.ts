@@ -1,8 +1,8 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
 import * as limits from "../limits.ts";
+import { misconfigured } from "../../base/index.ts";
 import { shown } from "../untrusted-text.ts";
 import { fieldChecksOf, nameFieldsOf } from "./fields.ts";
-import { invalid } from "./model.ts";
 import type { PolicyModel } from "./model.ts";
 
 /** A line of a policy: `p, root, *, produce` has the section `p` and three fields. */
@@ -20,7 +20,7 @@ export interface PolicyLine {
  * Rejects with `CONFIGURATION` for the first line that cannot be used.
  */
 export async function parseLines(text: string, model: PolicyModel): Promise<PolicyLine[]> {
-  if (text.includes("\ufffd")) throw invalid("the policy is not UTF-8");
+  if (text.includes("\ufffd")) throw misconfigured("the policy is not UTF-8");
   const definitions = fieldChecksOf(model);
   const lines: PolicyLine[] = [];
   for (const [index, raw] of text.split(/\r?\n/).entries()) {
@@ -29,7 +29,7 @@ export async function parseLines(text: string, model: PolicyModel): Promise<Poli
     if (/^[\s,]*$/.test(line) || line.startsWith("#")) continue;
     const place = { number: index + 1, text: line };
     const refuse = (why: string): never => {
-      throw invalid(`${shownPlace(place)} ${why}`);
+      throw misconfigured(`${shownPlace(place)} ${why}`);
     };
     if (place.number % limits.policyLinesPerTurn === 0) await nextTurn();
     if (lines.length >= limits.policyLinesMax) refuse(`is beyond ${limits.policyLinesMax} lines`);
@@ -66,8 +66,9 @@ function shownPlace({ number, text }: Pick<PolicyLine, "number" | "text">): stri
 }
 
 /**
- * Where the model takes `*` for a name, no request has that name, and a line that denies something
- * to `*` would be ignored. Only a role can be called so.
+ * Rejects a deny line that would have no effect. If the matcher compares a field with `==`, `*` is an
+ * ordinary name there, so `p, *, orders, consume, deny` matches no client. A role can have the name `*`,
+ * so a policy with such a role is accepted.
  */
 function checkStars(lines: readonly PolicyLine[], model: PolicyModel): void {
   if (model.isAllowOnly) return;
@@ -79,7 +80,9 @@ function checkStars(lines: readonly PolicyLine[], model: PolicyModel): void {
     const denies = section === "p" && fields[model.fields.indexOf("p_eft")] === "deny";
     if (!denies || !columns.some((column) => fields[column] === "*")) continue;
     const remedy = "write a name, or use keyMatch in the matcher";
-    throw invalid(`${shownPlace(line)} denies nothing: the model takes "*" for a name; ${remedy}`);
+    throw misconfigured(
+      `${shownPlace(line)} denies nothing: the model takes "*" for a name; ${remedy}`,
+    );
   }
 }
 

@@ -1,5 +1,5 @@
 import type { Model } from "casbin";
-import { ProglogError } from "../../base/index.ts";
+import { misconfigured, ProglogError } from "../../base/index.ts";
 import { problemOfExpression } from "./expressions.ts";
 
 /** Casbin's effects, as it stores them: `p.eft` is `p_eft`. */
@@ -34,35 +34,39 @@ export async function parseModel(text: string): Promise<PolicyModel> {
   try {
     casbin = newModelFromString(text);
   } catch (cause) {
-    throw invalid(`the model: ${ProglogError.from(cause).message}`, cause);
+    throw misconfigured(`the model: ${ProglogError.from(cause).message}`, cause);
   }
   const [request, policy, effect, matcher] = ["r", "p", "e", "m"].map((name) =>
     casbin.model.get(name)?.get(name),
   );
   if (!request || !policy || !effect || !matcher) {
-    throw invalid("the model lacks a request, a policy, an effect or a matcher");
+    throw misconfigured("the model lacks a request, a policy, an effect or a matcher");
   }
   const [subject, object, action, ...others] = request.tokens;
   if (!subject || !object || !action || others.length > 0) {
     const count = request.tokens.length;
-    throw invalid(`the model's request has ${count} parts, not 3: a subject, an object, an action`);
+    throw misconfigured(
+      `the model's request has ${count} parts, not 3: a subject, an object, an action`,
+    );
   }
   const roles = [...(casbin.model.get("g") ?? [])];
   for (const [name, { value }] of roles) {
     const count = roleFieldsOf(value);
     if (count === 2 || count === 3) continue;
-    throw invalid(`the model's role definition ${name} has ${count} fields, not 2 or 3`);
+    throw misconfigured(`the model's role definition ${name} has ${count} fields, not 2 or 3`);
   }
   if (effect.value === SUBJECT_PRIORITY && !casbin.model.get("g")?.has("g")) {
-    throw invalid("the model's effect subjectPriority needs a role definition g");
+    throw misconfigured("the model's effect subjectPriority needs a role definition g");
   }
   if (/^\s*\[constraint_definition\]/m.test(text)) {
-    throw invalid("the model has a [constraint_definition], which Casbin for Node.js ignores");
+    throw misconfigured(
+      "the model has a [constraint_definition], which Casbin for Node.js ignores",
+    );
   }
   const builtIn = FunctionMap.loadFunctionMap().getFunctions() as ReadonlyMap<string, unknown>;
   const functions = new Set([...builtIn.keys(), ...roles.map(([name]) => name)]);
   const problem = problemOfExpression(matcher.value, functions);
-  if (problem !== undefined) throw invalid(`the model's matcher ${problem}`);
+  if (problem !== undefined) throw misconfigured(`the model's matcher ${problem}`);
   return {
     casbin,
     request: [subject, object, action],
@@ -82,8 +86,4 @@ export async function parseModel(text: string): Promise<PolicyModel> {
 /** The number of fields of a role definition: `_, _` has two. */
 export function roleFieldsOf(definition: string): number {
   return definition.split("_").length - 1;
-}
-
-export function invalid(sentence: string, cause?: unknown): ProglogError {
-  return new ProglogError("CONFIGURATION", sentence, { cause });
 }

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { ProglogError } from "../../base/index.ts";
+import { misconfigured, ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { shown } from "../untrusted-text.ts";
 import { PolicyEnforcer } from "./enforcer.ts";
@@ -8,7 +8,7 @@ import type { Action } from "./fields.ts";
 import type { Request } from "./line-index.ts";
 import { parseLines } from "./lines.ts";
 import type { PolicyLine } from "./lines.ts";
-import { invalid, parseModel } from "./model.ts";
+import { parseModel } from "./model.ts";
 import type { PolicyModel } from "./model.ts";
 import { findUnmatchedLines } from "./warnings.ts";
 import type { UnmatchedLine } from "./warnings.ts";
@@ -34,7 +34,7 @@ export interface Policy {
   allowsSomewhere(subject: string, action: Action): boolean;
   allowsByName(subject: string, object: string, action: Action): boolean;
   namesAction(subject: string, object: string, action: Action): boolean;
-  deniesObject(subject: string, object: string, action: Action): boolean;
+  deniesObject(subject: string, object: string, action: Action, derived?: string): boolean;
   /** Requests that were decided recently. */
   readonly decided: Iterable<Request>;
   /** Lines that no request for this log can match: they are probably mistakes. */
@@ -101,7 +101,7 @@ async function makePolicy(
   if (lines.length === 0 && (previous === undefined || policyText.trim() === "")) {
     const remedy =
       previous === undefined ? "" : ": to deny everything, leave a comment in the file";
-    throw invalid(`the policy has no line${remedy}`);
+    throw misconfigured(`the policy has no line${remedy}`);
   }
   if (lines.length === 0) return DENY_ALL;
   const enforcer = await PolicyEnforcer.load(model, lines);
@@ -118,7 +118,7 @@ async function inFile<T>(file: string | undefined, reading: Promise<T>): Promise
     return await reading;
   } catch (caught) {
     if (file === undefined || !(caught instanceof ProglogError)) throw caught;
-    throw invalid(`${file}: ${caught.message}`, caught);
+    throw misconfigured(`${file}: ${caught.message}`, caught);
   }
 }
 
@@ -199,9 +199,9 @@ class CasbinPolicy implements Policy {
     return this.#answer(`action ${action} ${subject}\n${object}`, ask);
   }
 
-  deniesObject(subject: string, object: string, action: Action): boolean {
-    const ask = (): boolean => this.#enforcer.deniesObject([subject, object, action]);
-    return this.#answer(`denied ${action} ${subject}\n${object}`, ask);
+  deniesObject(subject: string, object: string, action: Action, derived?: string): boolean {
+    const ask = (): boolean => this.#enforcer.deniesObject([subject, object, action], derived);
+    return this.#answer(`denied ${action} ${subject}\n${derived ?? ""}\n${object}`, ask);
   }
 
   #answer(key: string, ask: () => boolean): boolean {
@@ -243,7 +243,9 @@ function checkSubjectOrder({ casbin, fields }: PolicyModel): void {
     const name = line[subject ?? -1] ?? "";
     if (places.has(casbin.getNameWithDomain(line[domain ?? -1] ?? "", name))) continue;
     const remedy = "give it one by a line such as g, <subject>, <role>";
-    throw invalid(`the subject ${shown(name)} has no position in the role hierarchy; ${remedy}`);
+    throw misconfigured(
+      `the subject ${shown(name)} has no position in the role hierarchy; ${remedy}`,
+    );
   }
 }
 

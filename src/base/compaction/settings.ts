@@ -5,6 +5,7 @@
  * delete them. So rounds also need `compaction.enabled=true`, which the leader adds when a topic gets
  * that policy.
  */
+import { DERIVED_NOTE, shownExpiry, withoutShownExpiry } from "../derived-topics.ts";
 import { ProglogError } from "../errors.ts";
 import {
   COMPACTION_SETTINGS,
@@ -98,10 +99,10 @@ export function withCompactionState(
 
 /**
  * The settings as clients get them. Programs compare them with those that they gave, and remove the
- * others, so they lack those that the server has added.
+ * others, so they lack those that the server has added, except one that deletes records.
  */
 export function describedSettings(all: TopicSettings): Pick<TopicInfo, "settings" | "compaction"> {
-  const stored = withoutNotes(all);
+  const stored = { ...withoutNotes(all), ...shownExpiry(all) };
   if (!hasCompactPolicy(stored)) return { settings: stored };
   return isEnabled(stored)
     ? { settings: withoutState(stored), compaction: "enabled" }
@@ -127,14 +128,17 @@ export function tombstoneMsOf(topic: TopicInfo | undefined): number {
 /** For a new topic that gets the records of another: it is compacted only if the original is. */
 export function settingsOfCopy(original: TopicSettings): TopicSettings {
   const { state } = compactionOf(original);
-  const settings = withoutNotes(original);
+  const settings = withoutNotes(withoutShownExpiry(original));
   return state === "none" ? settings : withState(settings, state === "enabled");
 }
 
+/** Whether a setting is one of the server's notes. */
+export function isNote(name: string): boolean {
+  return name.startsWith(KAFKA_NOTE) || name.startsWith(DERIVED_NOTE);
+}
+
 function withoutNotes(settings: TopicSettings): TopicSettings {
-  return Object.fromEntries(
-    Object.entries(settings).filter(([name]) => !name.startsWith(KAFKA_NOTE)),
-  );
+  return Object.fromEntries(Object.entries(settings).filter(([name]) => !isNote(name)));
 }
 
 function withState(settings: TopicSettings, enabled: boolean): TopicSettings {

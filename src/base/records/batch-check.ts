@@ -1,5 +1,5 @@
 import { concatBytes } from "../bytes.ts";
-import { ProglogError } from "../errors.ts";
+import { invalid, ProglogError } from "../errors.ts";
 import { batchBytesMax, batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
 import { isUtf8 } from "../utf8.ts";
 import { RecordCursor } from "./batch-read.ts";
@@ -153,10 +153,6 @@ function checkHeaders(cursor: RecordCursor): number {
     size += keyEnd - keyStart + (valueEnd - valueStart);
   });
   return size;
-}
-
-function invalid(sentence: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", sentence);
 }
 
 function hex(value: number): string {

@@ -1,5 +1,5 @@
 import { assert } from "../assert.ts";
-import { ProglogError } from "../errors.ts";
+import { invalid, ProglogError } from "../errors.ts";
 import { batchBytesMax, batchRecordsMax, recordBytesMax, recordHeadersMax } from "../limits.ts";
 import { putUtf8, utf8Length } from "../utf8.ts";
 import type { ProducerStamp, RecordInput } from "./append.ts";
@@ -256,8 +256,7 @@ function checkStamp(stamp: ProducerStamp): void {
     isWithin(epoch, INT16_MAX) &&
     isWithin(sequence, INT32_MAX);
   if (fits) return;
-  throw new ProglogError(
-    "INVALID_ARGUMENT",
+  throw invalid(
     `the producer stamp (id ${id}, epoch ${epoch}, sequence ${sequence}) is out of range`,
   );
 }
@@ -357,7 +356,7 @@ export function isBytes(field: unknown): field is Uint8Array | null {
 function noBytes(name: string, field: unknown): ProglogError {
   const hint = typeof field === "string" ? "; convert it with new TextEncoder().encode(text)" : "";
   const message = `a record's ${name} must be a Uint8Array or null, not ${typeof field}${hint}`;
-  return new ProglogError("INVALID_ARGUMENT", message);
+  return invalid(message);
 }
 
 /** Throws `RECORD_TOO_LARGE` or `INVALID_ARGUMENT` if a record is invalid. */
@@ -369,8 +368,7 @@ export function checkRecord(record: RecordInput): void {
     if (!isBytes(header.value)) throw noBytes("header value", header.value);
   }
   if (timestampMs !== undefined && !(Number.isSafeInteger(timestampMs) && timestampMs >= 0)) {
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
+    throw invalid(
       `a record's timestamp must be a whole number of milliseconds since 1970, not ${timestampMs}`,
     );
   }

@@ -1,4 +1,4 @@
-import { ProglogError } from "../errors.ts";
+import { invalid, ProglogError } from "../errors.ts";
 import { recordBytesMax, recordHeadersMax } from "../limits.ts";
 
 /**
@@ -84,6 +84,8 @@ export interface InflateInPiecesOptions {
    * decompression.
    */
   readonly take: (piece: Uint8Array) => void;
+  /** Subjects take turns if blocks have to wait. */
+  readonly subject?: string | undefined;
 }
 
 /**
@@ -126,8 +128,7 @@ export function recordTooLarge(bytes: number): ProglogError {
 }
 
 export function tooManyHeaders(count: number): ProglogError {
-  const sentence = `a record has ${count} headers; at most ${recordHeadersMax} are allowed`;
-  return new ProglogError("INVALID_ARGUMENT", sentence);
+  return invalid(`a record has ${count} headers; at most ${recordHeadersMax} are allowed`);
 }
 
 /** Reads the header of the batch at `at`. Checks only that there are enough bytes. */

@@ -1,4 +1,4 @@
-import { ProglogError } from "../errors.ts";
+import { rejected } from "../errors.ts";
 import type { ProducerRecord, RecordInput } from "./append.ts";
 import { isBytes } from "./batch-write.ts";
 import type { RecordHeader } from "./batch.ts";
@@ -35,7 +35,7 @@ function isText(field: string | Uint8Array | null, name: string): field is strin
   if (typeof field === "string") return true;
   if (isBytes(field)) return false;
   const message = `a record's ${name} must be a string, a Uint8Array or null, not ${kindOf(field)}`;
-  throw invalid(message);
+  throw rejected(message);
 }
 
 /** Names the type of the value, and the conversion to bytes or a string. */
@@ -59,13 +59,13 @@ function toBytes(field: string | Uint8Array | null, name: string, utf8: Utf8): U
   const bytes = utf8(field);
   if (bytes.length === field.length || !LONE_SURROGATE.test(field)) return bytes;
   const message = `a record's ${name} has an unpaired surrogate: the text was cut within a character`;
-  throw invalid(message);
+  throw rejected(message);
 }
 
 /** Throws `INVALID_ARGUMENT` for a value of another shape, which JavaScript programs can pass. */
 function checkShape(record: unknown): void {
   if (typeof record !== "object" || record === null) {
-    throw invalid(`a record must be an object like { value }, not ${wordFor(record)}`);
+    throw rejected(`a record must be an object like { value }, not ${wordFor(record)}`);
   }
 }
 
@@ -74,7 +74,7 @@ function headerList(headers: unknown): RecordInput<string | Uint8Array>["headers
   if (Array.isArray(headers) && headers.every(isHeader)) return headers as RecordHeader[];
   // A Map or the `Headers` of fetch would seem to be empty.
   if (Object.prototype.toString.call(headers) !== "[object Object]") {
-    throw invalid(
+    throw rejected(
       'a record\'s headers must be an array of { key, value }, each key a string, or a plain object like { kind: "a" }',
     );
   }
@@ -89,8 +89,4 @@ function isHeader(header: unknown): boolean {
 
 function wordFor(value: unknown): string {
   return value === null ? "null" : typeof value;
-}
-
-function invalid(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message, { notAppended: true });
 }

@@ -37,8 +37,15 @@ export function transactionRefusalOf(error: ProglogError): TransactionRefusal | 
   return error.details["reason"] as TransactionRefusal | undefined;
 }
 
+/** The connection of a producer. The field changes when it closes. */
+export interface TransactionClient {
+  readonly isConnected: boolean;
+}
+
 interface TransactionRequest {
   readonly transactionalId: string;
+  /** A full table drops the ids of connected clients last. */
+  readonly client?: TransactionClient | undefined;
   /**
    * The number of the client's connection; the server numbers them as it accepts them, from 1. A
    * request on a lower one than its producer has used is refused with `old-connection`. Undefined with
@@ -112,29 +119,4 @@ export interface PartitionProducer extends ProducerIdentity {
   readonly lastAppendedAtMs: number;
   /** The first offset of its open transaction in this partition. */
   readonly transactionOffset: number | undefined;
-}
-
-/** The answer to `ListTransactions` and `GET /v1/transactions`. */
-export interface OpenTransactions {
-  /** The oldest first. */
-  readonly transactions: readonly ListedTransaction[];
-  /** Including those beyond the limit of the list. */
-  readonly total: number;
-}
-
-export interface ListedTransaction {
-  readonly transactionalId: string;
-  /** Empty if clients have no names. */
-  readonly owner: string;
-  readonly producerId: number;
-  readonly producerEpoch: number;
-  /** Tells it apart from other transactions of its id. */
-  readonly firstIndex: number;
-  readonly ageMs: number;
-  readonly timeoutMs: number;
-  /** Whether it will commit offsets of a group. */
-  readonly hasOffsets: boolean;
-  /** The number of partitions in which it has records, and the first few. Readers stop at `firstOffset`. */
-  readonly partitionCount: number;
-  readonly partitions: readonly (TopicPartition & { readonly firstOffset: number })[];
 }

@@ -17,7 +17,7 @@ export interface ValueReader {
    * The value parsed as JSON. The type in `json<Order>()` is not checked; use `typed(json(schema))`
    * to check it. Throws `INVALID_ARGUMENT` if the value is null or not JSON.
    */
-  // eslint-disable-next-line @typescript-eslint/no-unnecessary-type-parameters -- the caller's type
+  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- the caller's type
   json<T = unknown>(this: Data): T;
 }
 

@@ -1,18 +1,38 @@
 /** What the commands that use an archive share. */
 import { Option } from "commander";
 import type { Command } from "commander";
-import { type ObjectStore, openStore, retrying, storeKind } from "../../archive/index.ts";
-import { asMeant, keepAlive, ProglogError, systemClock, systemRandom } from "../../base/index.ts";
+import {
+  type ObjectStore,
+  openStore,
+  retrying,
+  s3Words,
+  shellWord,
+  storeKind,
+} from "../../archive/index.ts";
+import type { ArchivePoint } from "../../archive/index.ts";
+import {
+  asMeant,
+  keepAlive,
+  misconfigured,
+  ProglogError,
+  systemClock,
+  systemRandom,
+} from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
-import { progressBar } from "../output/progress-bar.ts";
+import { progressBar } from "../output/terminal.ts";
 import type { CommonOptions, Context } from "../run.ts";
 import { typedPath, variable } from "../user-input.ts";
+
+const CREDENTIALS = ["env", "aws"] as const;
+const ENCRYPTIONS = ["default", "AES256", "aws:kms", "aws:kms:dsse"] as const;
 
 export interface StoreChoice extends CommonOptions {
   readonly archiveEndpoint?: string;
   readonly archiveRegion?: string;
-  readonly archiveCredentials?: "env" | "aws";
+  readonly archiveCredentials?: (typeof CREDENTIALS)[number];
+  readonly archiveEncryption?: (typeof ENCRYPTIONS)[number];
+  readonly archiveKmsKey?: string;
 }
 
 /** They have the names and variables of the agent's settings, so that one environment serves both. */
@@ -26,7 +46,12 @@ export function addStoreOptions(command: Command): Command {
     new Option(
       "--archive-credentials <source>",
       "env, the default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY; aws: also profiles and roles",
-    ).choices(["env", "aws"]),
+    ).choices(CREDENTIALS),
+    new Option(
+      "--archive-encryption <method>",
+      "server-side encryption of uploads; default: as the bucket is set",
+    ).choices(ENCRYPTIONS),
+    new Option("--archive-kms-key <key>", "id or ARN of the key for aws:kms and aws:kms:dsse"),
   ];
   for (const option of options) command.addOption(option.helpGroup("S3 options:"));
   return command.option("--json", "print one JSON object");
@@ -45,15 +70,18 @@ export async function reachStore(
   options: StoreChoice,
 ): Promise<ObjectStore> {
   const { env, signal } = context;
-  const credentials =
-    options.archiveCredentials ?? variable(env, "PROGLOG_ARCHIVE_CREDENTIALS") ?? "env";
-  if (credentials !== "env" && credentials !== "aws") {
-    throw new ProglogError("CONFIGURATION", "PROGLOG_ARCHIVE_CREDENTIALS must be env or aws");
-  }
+  const oneOf = <T extends string>(name: string, words: readonly T[]): T | undefined => {
+    const value = variable(env, name);
+    const word = words.find((each) => each === value);
+    if (word !== undefined || value === undefined) return word;
+    throw misconfigured(`${name} must be ${words.join(" or ")}`);
+  };
   const store = openStore(location, {
     endpoint: options.archiveEndpoint ?? variable(env, "PROGLOG_ARCHIVE_ENDPOINT"),
     region: options.archiveRegion ?? variable(env, "PROGLOG_ARCHIVE_REGION"),
-    credentials,
+    credentials: options.archiveCredentials ?? oneOf("PROGLOG_ARCHIVE_CREDENTIALS", CREDENTIALS),
+    encryption: options.archiveEncryption ?? oneOf("PROGLOG_ARCHIVE_ENCRYPTION", ENCRYPTIONS),
+    kmsKey: options.archiveKmsKey ?? variable(env, "PROGLOG_ARCHIVE_KMS_KEY"),
     env,
     onWarning: (text) => notice(context, text),
   });
@@ -76,7 +104,7 @@ export function noticeRetry(context: Context, error: ProglogError): void {
 /** Shows a share from 0 to 1. */
 type ShowProgress = (share: number, doneBytes: number) => void;
 
-/** Runs long work with a progress bar. `whenInterrupted` says what a signal has left, and what to do. */
+/** Runs long work with a progress bar. `whenInterrupted` is printed after a signal: the state, and what to do. */
 export async function withProgress<T>(
   context: Context,
   whenInterrupted: string,
@@ -103,30 +131,18 @@ export async function withProgress<T>(
   }
 }
 
-function timeText(timeMs: number): string {
-  return new Date(timeMs).toISOString();
+export function pointJson({ index, appendedAt }: ArchivePoint): object {
+  return { index, time: new Date(appendedAt).toISOString() };
 }
 
-/** `2026-12-24T09:41:00.000Z (index 7)`. */
-export function pointText(point: { readonly index: number; readonly appendedAt: number }): string {
-  return `${timeText(point.appendedAt)} (index ${point.index})`;
-}
-
-export function pointJson(point: { readonly index: number; readonly appendedAt: number }): object {
-  return { index: point.index, time: timeText(point.appendedAt) };
-}
-
-/** A location for a suggested command. Without its S3 options, that command would contact Amazon. */
+/** A typed location for a suggested command, with its S3 options. */
 export function locationWords(location: string, options: StoreChoice): string {
-  const flags = Object.entries({
-    "--archive-endpoint": options.archiveEndpoint,
-    "--archive-region": options.archiveRegion,
-    "--archive-credentials": options.archiveCredentials,
-  }).flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]));
-  return [location, ...(storeKind(location) === "s3" ? flags : [])].map(shellWord).join(" ");
-}
-
-/** The text as one word of a shell command. */
-export function shellWord(text: string): string {
-  return /^[\w.:/@+-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+  if (storeKind(location) !== "s3") return shellWord(location);
+  return s3Words(location, {
+    endpoint: options.archiveEndpoint,
+    region: options.archiveRegion,
+    credentials: options.archiveCredentials,
+    encryption: options.archiveEncryption,
+    kmsKey: options.archiveKmsKey,
+  });
 }

@@ -162,6 +162,30 @@ describe("backup and restore", () => {
     assert.equal((await recordsOf(server, "orders")).length, ORDERS.length);
   });
 
+  test("consumers of an earlier time skip the records that were erased after it", async (t) => {
+    const { server, orders, at, run, json } = await setUp(t);
+    await orders.produce({ value: null });
+    for (const value of ["a", "b"]) await server.client().produce({ value });
+    const { index } = await json("backup", at("backup"));
+    await orders.produce({ value: "after the target" });
+    await run("cluster", "erase", "1", "--topic", "orders");
+    await run("cluster", "erase", "0");
+    await run("backup", at("backup"));
+    await run("cluster", "erase", "3", "5", "--topic", "orders");
+    await run("cluster", "erase", "6", "--topic", "orders");
+    await run("backup", at("backup"));
+    await run("restore", at("backup"), "--data-dir", at("data"), "--to-index", String(index));
+
+    await using restored = await startTestServer({ dataDir: at("data") });
+    await restored.client().topic("orders").produce({ value: "at an offset that was erased" });
+    const handled: string[] = [];
+    for (const topic of ["orders", "default"]) {
+      const consumer = restored.client().topic(topic).consumer(topic, { follow: false });
+      await consumer.run(({ offset, value }) => void handled.push(`${offset}:${value?.length}`));
+    }
+    assert.deepEqual(handled, ["0:1", "2:1", "5:undefined", "6:28", "1:1"]);
+  });
+
   test("a compacted topic comes back as it was before or after a round", async (t) => {
     const { server, at, env, run, json } = await setUp(t, { compactionInterval: 10 });
     const client = server.client();

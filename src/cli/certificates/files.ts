@@ -11,7 +11,7 @@ import {
   issueCertificate,
 } from "../../auth/index.ts";
 import type { IssueOptions, KeyPairPem, PemPair } from "../../auth/index.ts";
-import { ProglogError } from "../../base/index.ts";
+import { misconfigured, ProglogError } from "../../base/index.ts";
 import { hostsForCertificate } from "./hosts.ts";
 
 /** The paths of a certificate and its key. */
@@ -55,16 +55,13 @@ export async function issueFromFiles(
   if (kind === "peer" && !isClusterName(given.clusterName ?? "")) {
     const rule = "lower-case letters, digits, dots, hyphens and underscores";
     const sentence = `--cluster-name ${JSON.stringify(given.clusterName)} may have only ${rule}`;
-    throw new ProglogError("CONFIGURATION", sentence);
+    throw misconfigured(sentence);
   }
   const options = { ...given, name, hosts: hostsForCertificate(given.hosts ?? []) };
   if (kind === "peer" && name === ANY_PEER) return issue(folder, ALL_PEERS, options);
-  const problem = problemOfName(name, kind);
-  if (problem !== undefined) {
-    throw new ProglogError("CONFIGURATION", `--name ${JSON.stringify(name)}: ${problem}`);
-  }
+  const fileName = fileNameOf(name, kind);
   const certified = kind === "server" ? { ...options, name: name.toLowerCase() } : options;
-  return issue(folder, name.replaceAll(NOT_IN_FILE_NAMES, "_"), certified);
+  return issue(folder, fileName, certified);
 }
 
 /** A client's certificate and key as a browser imports them. */
@@ -73,20 +70,16 @@ export interface BrowserFile {
   readonly password: string;
 }
 
-/** Writes `<name>.p12` from the files of a client. Replaces that file, because it has nothing of its own. */
+/** Writes `<name>.p12` from the files of a client. An existing one is replaced, because it is only a copy of them. */
 export async function writeBrowserFile(folder: string, name: string): Promise<BrowserFile> {
-  const problem = problemOfName(name, "client");
-  if (problem !== undefined) {
-    throw new ProglogError("CONFIGURATION", `--name ${JSON.stringify(name)}: ${problem}`);
-  }
-  const fileName = name.replaceAll(NOT_IN_FILE_NAMES, "_");
+  const fileName = fileNameOf(name, "client");
   const advice = "create one with proglog certs issue --kind client";
   const files = filesOf(folder, fileName);
   const pair = await readFiles(files, "the client's certificate", advice);
   // Where file names ignore case, the name `CA` finds the authority.
   if (!isClientCertificate(pair.certificate)) {
     const message = `${files.cert} is not a client's certificate, and its key does not belong in a browser: ${advice}`;
-    throw new ProglogError("CONFIGURATION", message);
+    throw misconfigured(message);
   }
   const { bytes, password } = createPkcs12(pair, `proglog ${name}`);
   const file = path.join(folder, `${fileName}.p12`);
@@ -94,11 +87,16 @@ export async function writeBrowserFile(folder: string, name: string): Promise<Br
     await rm(file, { force: true });
     await writeFile(file, bytes, { flag: "wx", mode: 0o600 });
   } catch (cause) {
-    throw new ProglogError("CONFIGURATION", `${file}: ${ProglogError.from(cause).message}`, {
-      cause,
-    });
+    throw misconfigured(`${file}: ${ProglogError.from(cause).message}`, cause);
   }
   return { file, password };
+}
+
+/** Throws `CONFIGURATION` if a certificate of this kind cannot have the name. */
+function fileNameOf(name: string, kind: IssueOptions["kind"]): string {
+  const problem = problemOfName(name, kind);
+  if (problem !== undefined) throw misconfigured(`--name ${JSON.stringify(name)}: ${problem}`);
+  return name.replaceAll(NOT_IN_FILE_NAMES, "_");
 }
 
 function problemOfName(name: string, kind: IssueOptions["kind"]): string | undefined {
@@ -142,8 +140,7 @@ async function readFiles(
     return readAnyPair({ name: cert, bytes: certificate }, { name: key, bytes: privateKey });
   } catch (cause) {
     const { message } = ProglogError.from(cause);
-    const sentence = `${what} cannot be read: ${message}; ${advice}`;
-    throw new ProglogError("CONFIGURATION", sentence, { cause });
+    throw misconfigured(`${what} cannot be read: ${message}; ${advice}`, cause);
   }
 }
 
@@ -158,7 +155,7 @@ async function write(files: CertificateFiles, pair: KeyPairPem): Promise<Certifi
       code === "EEXIST"
         ? "the file exists: choose another --dir, or delete it if it is no longer needed"
         : ProglogError.from(cause).message;
-    throw new ProglogError("CONFIGURATION", `${files.cert}: ${why}`, { cause });
+    throw misconfigured(`${files.cert}: ${why}`, cause);
   }
   return files;
 }

@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import { asMeant, ProglogError } from "../../base/index.ts";
+import { asMeant, misconfigured, type ProglogError } from "../../base/index.ts";
 
 /** A DNS name. The first label can be a wildcard. Underscores are allowed, because container names have them. */
 const DNS_NAME =
@@ -46,5 +46,5 @@ function hostOf(part: string): string | undefined {
 }
 
 function refused(part: string, why: string): ProglogError {
-  return new ProglogError("CONFIGURATION", `--host ${JSON.stringify(part)} ${why}`);
+  return misconfigured(`--host ${JSON.stringify(part)} ${why}`);
 }

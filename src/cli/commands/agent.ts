@@ -16,10 +16,7 @@ export function define(command: Command, run: Run): void {
       "\nEach setting also has a variable: PROGLOG_DATA_DIR is the same as --data-dir. Flags override variables,\n" +
         "and variables override the file.",
     )
-    .action(async (options: AgentOptions & Readonly<Record<string, unknown>>) => {
-      await run(options, async (context) => {
-        await serve(context, await configOf(context, options));
-        return undefined;
-      });
-    });
+    .action((options: AgentOptions & Readonly<Record<string, unknown>>) =>
+      run(options, async (context) => serve(context, await configOf(context, options))),
+    );
 }

@@ -1,20 +1,25 @@
 import type { Command } from "commander";
 import { takeOverArchive } from "../../agent/index.ts";
-import { describeArchive, rebuildHead, verifyArchive } from "../../archive/index.ts";
-import type { ArchiveDescription } from "../../archive/index.ts";
+import {
+  checkPacksListed,
+  describeArchive,
+  Downloads,
+  pointText,
+  rebuildHead,
+  verifyArchive,
+} from "../../archive/index.ts";
+import type { ArchiveDescription, Progress } from "../../archive/index.ts";
 import {
   addStoreOptions,
   locationOf,
   locationWords,
   pointJson,
-  pointText,
   reachStore,
   withProgress,
 } from "../archive/archive-work.ts";
 import type { StoreChoice } from "../archive/archive-work.ts";
-import { counted } from "../output/counted.ts";
 import { notice } from "../output/notice.ts";
-import { sizeInWords } from "../output/sizes.ts";
+import { counted, sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import { typedPath } from "../user-input.ts";
 
@@ -23,7 +28,7 @@ interface ArchiveOptions extends StoreChoice {
   readonly dataDir?: string;
 }
 
-type Work = (context: Context, location: string, options: ArchiveOptions) => Promise<undefined>;
+type Work = (context: Context, location: string, options: ArchiveOptions) => Promise<void>;
 
 export function define(command: Command, run: Run): void {
   const add = (name: string, description: string, work: Work): Command =>
@@ -33,9 +38,9 @@ export function define(command: Command, run: Run): void {
         "<location>",
         "a backup or a continuous archive: a directory, s3://BUCKET/PREFIX or FILE.tar",
       )
-      .action(async (location: string, options: ArchiveOptions) => {
-        await run(options, (context) => work(context, locationOf(location), options));
-      });
+      .action((location: string, options: ArchiveOptions) =>
+        run(options, (context) => work(context, locationOf(location), options)),
+      );
   add("status", "show the size of an archive, and the times that can be restored", status);
   add(
     "verify",
@@ -52,46 +57,46 @@ export function define(command: Command, run: Run): void {
   );
 }
 
-async function status(
-  context: Context,
-  location: string,
-  options: ArchiveOptions,
-): Promise<undefined> {
+async function status(context: Context, location: string, options: ArchiveOptions): Promise<void> {
   const { signal } = context;
-  const description = await withProgress(context, "Nothing was changed", async () =>
-    describeArchive({ store: await reachStore(context, location, options), signal }),
-  );
+  const description = await withProgress(context, "Nothing was changed", async () => {
+    const store = Downloads.of({ store: await reachStore(context, location, options), signal });
+    await checkPacksListed({ store, signal });
+    return describeArchive({ store, signal });
+  });
   print(context, location, description, {});
-  return undefined;
 }
 
-async function verify(
-  context: Context,
-  location: string,
-  options: ArchiveOptions,
-): Promise<undefined> {
+async function verify(context: Context, location: string, options: ArchiveOptions): Promise<void> {
   const { signal, json, out } = context;
   const whenInterrupted = "The archive was not checked to its end";
+  const leftOut: string[] = [];
+  const onLeftOut = (key: string): void => {
+    leftOut.push(key);
+    notice(
+      context,
+      `${key} is damaged, so the new head leaves it out, and the next writer deletes it. Times that need it cannot be ` +
+        "restored, and records that it erased may come back. Use another location for later backups",
+    );
+  };
   const { description, rebuilt } = await withProgress(context, whenInterrupted, async (show) => {
     const store = await reachStore(context, location, options);
-    const isRebuilt = options.rebuild === true && (await rebuildHead({ store, signal }));
+    const isRebuilt = options.rebuild === true && (await rebuildHead({ store, signal, onLeftOut }));
     if (isRebuilt)
       notice(
         context,
         "head was missing, and is written again. Check that the archive ends where you expect",
       );
-    const onProgress = ({
-      doneBytes,
-      totalBytes,
-    }: {
-      doneBytes: number;
-      totalBytes: number;
-    }): void => show(doneBytes / totalBytes, doneBytes);
+    const onProgress = ({ doneBytes, totalBytes }: Progress): void =>
+      show(doneBytes / totalBytes, doneBytes);
     return { description: await verifyArchive({ store, signal, onProgress }), rebuilt: isRebuilt };
   });
-  print(context, location, description, { verified: true, rebuilt });
-  if (!json) out.line("all objects are intact");
-  return undefined;
+  print(context, location, description, {
+    verified: true,
+    rebuilt,
+    ...(leftOut.length > 0 && { leftOut }),
+  });
+  if (!json) out.line(`all ${leftOut.length > 0 ? "other " : ""}objects are intact`);
 }
 
 function print(
@@ -136,7 +141,7 @@ async function takeOver(
   context: Context,
   location: string,
   options: ArchiveOptions,
-): Promise<undefined> {
+): Promise<void> {
   const { signal, json, out } = context;
   const dataDir = typedPath(options.dataDir ?? "", "--data-dir");
   const { clusterId, archivedIndex } = await withProgress(
@@ -147,11 +152,10 @@ async function takeOver(
   );
   if (json) {
     out.json({ location, clusterId, archivedIndex });
-    return undefined;
+    return;
   }
   out.line(
     `the archive belongs to the cluster ${clusterId} now, and ends at index ${archivedIndex}`,
   );
   out.line(`start the server with --archive ${locationWords(location, options)}`);
-  return undefined;
 }

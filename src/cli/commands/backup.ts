@@ -1,5 +1,6 @@
 import type { Command } from "commander";
 import {
+  pointText,
   receivePack,
   runBackup,
   runOneTimeBackup,
@@ -8,7 +9,7 @@ import {
   TarWriter,
 } from "../../archive/index.ts";
 import type { BackupSource, BackupSummary, TarOutput } from "../../archive/index.ts";
-import { ProglogError, systemClock } from "../../base/index.ts";
+import { invalid, ProglogError, systemClock } from "../../base/index.ts";
 import type { ClusterClient } from "../../client/index.ts";
 import { letHeapGrow } from "../../log/index.ts";
 import {
@@ -17,7 +18,6 @@ import {
   locationWords,
   noticeRetry,
   pointJson,
-  pointText,
   reachStore,
   withProgress,
 } from "../archive/archive-work.ts";
@@ -25,10 +25,9 @@ import type { StoreChoice } from "../archive/archive-work.ts";
 import { addClientOptions } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
 import { clientOf, readRetention, retentionOption } from "../operator.ts";
-import { counted } from "../output/counted.ts";
 import { notice } from "../output/notice.ts";
 import { jsonOf } from "../output/output.ts";
-import { sizeInWords } from "../output/sizes.ts";
+import { counted, sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 
 interface BackupOptions extends ClientOptions, StoreChoice {
@@ -52,27 +51,29 @@ export function define(command: Command, run: Run): void {
       "\nA later run into the same directory or prefix adds only the new entries.\n" +
         "With an access list, this needs a line that names the action backup.",
     )
-    .action(async (destination: string, options: BackupOptions) => {
-      await run(options, (context) =>
+    .action((destination: string, options: BackupOptions) =>
+      run(options, (context) =>
         backUp(context, locationOf(destination), readRetention(context, options)),
-      );
-    });
+      ),
+    );
 }
 
-async function backUp(
-  context: Context,
-  location: string,
-  options: BackupOptions,
-): Promise<undefined> {
+async function backUp(context: Context, location: string, options: BackupOptions): Promise<void> {
   const isTar = storeKind(location) === "tar";
   if (isTar && options.retention !== undefined) {
-    const message = "--retention needs a directory or S3, because a tar file has only one backup";
-    throw new ProglogError("INVALID_ARGUMENT", message);
+    throw invalid("--retention needs a directory or S3, because a tar file has only one backup");
+  }
+  const isEncrypted =
+    (options.archiveEncryption ?? "default") !== "default" || options.archiveKmsKey !== undefined;
+  if (isEncrypted && storeKind(location) !== "s3") {
+    const message =
+      "--archive-encryption and --archive-kms-key need s3://BUCKET/PREFIX: a directory or a tar file is not encrypted";
+    throw invalid(message);
   }
   if (location === "-" && context.out.isTerminal) {
     const message =
       "a tar file is not written to a terminal: redirect standard output, or give FILE.tar";
-    throw new ProglogError("INVALID_ARGUMENT", message);
+    throw invalid(message);
   }
   if (context.ownsProcess) letHeapGrow();
   const whenInterrupted = isTar
@@ -101,7 +102,6 @@ async function backUp(
     return written;
   });
   report(context, location, options, summary);
-  return undefined;
 }
 
 async function reachSource(client: ClusterClient, first: AbortSignal): Promise<BackupSource> {

@@ -40,12 +40,10 @@ export function define(command: Command, run: Run): void {
     .option("--size <bytes>", "size of the value of each record, in bytes", wholeNumber(0), 100)
     .option("--json", "print one JSON object for each line of the table")
     .addHelpText("after", "\nThe records are appended to the log and are not deleted afterwards.")
-    .action(async (options: BenchOptions) => {
-      await run(options, (context) => bench(context, options));
-    });
+    .action((options: BenchOptions) => run(options, (context) => bench(context, options)));
 }
 
-async function bench(context: Context, options: BenchOptions): Promise<undefined> {
+async function bench(context: Context, options: BenchOptions): Promise<void> {
   const { out, json, signal, terminal } = context;
   const { records, size } = options;
   const address = addressOf(context, options);
@@ -62,7 +60,6 @@ async function bench(context: Context, options: BenchOptions): Promise<undefined
   const measurements = [await produceAll(load), await produceSingly(load), await consumeAll(load)];
   if (json) for (const measurement of measurements) out.json(toJson(measurement, size));
   else out.line(table([HEADINGS, ...measurements.map((each) => toRow(each, size))]));
-  return undefined;
 }
 
 interface Load {
@@ -74,13 +71,8 @@ interface Load {
 }
 
 /** Appends with a producer, which batches, as fast as it accepts records. */
-async function produceAll({
-  client,
-  value,
-  records,
-  signal,
-  progress,
-}: Load): Promise<Measurement> {
+async function produceAll(load: Load): Promise<Measurement> {
+  const { client, value, records, signal, progress } = load;
   const latenciesMs: number[] = [];
   const producer = client.producer();
   const start = performance.now();

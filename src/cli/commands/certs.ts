@@ -3,8 +3,9 @@ import * as path from "node:path";
 import type { Command } from "commander";
 import { Option } from "commander";
 import type { CertificateKind } from "../../auth/index.ts";
-import { ProglogError } from "../../base/index.ts";
+import { misconfigured } from "../../base/index.ts";
 import { initAuthority, issueFromFiles, writeBrowserFile } from "../certificates/files.ts";
+import type { CertificateFiles } from "../certificates/files.ts";
 import { wholeNumber } from "../client-options.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
 import { pathVariable, typedPath } from "../user-input.ts";
@@ -18,9 +19,8 @@ interface NamedOptions extends CertsOptions {
   readonly name: string;
 }
 
-interface IssueOptions extends CertsOptions {
+interface IssueOptions extends NamedOptions {
   readonly kind: CertificateKind;
-  readonly name: string;
   readonly host: readonly string[];
   readonly clusterName: string;
 }
@@ -36,13 +36,12 @@ export function define(command: Command, run: Run): void {
     .description("create a certificate authority, in the files ca.pem and ca-key.pem");
   addCommon(init)
     .option("--name <name>", "name of the authority", "proglog authority")
-    .action(async (options: NamedOptions) => {
-      await run(options, async (context) => {
+    .action((options: NamedOptions) =>
+      run(options, async (context) => {
         const files = await initAuthority(folderOf(context, options), options.name, options.days);
         printFiles(context, files);
-        return undefined;
-      });
-    });
+      }),
+    );
   const issue = command
     .command("issue")
     .description(
@@ -66,18 +65,17 @@ export function define(command: Command, run: Run): void {
         "--host <hosts>",
         "additional host names and addresses of a server, separated by commas; can be repeated",
       )
-        .argParser(gather)
+        .argParser((value, before: readonly string[]) => [...before, value])
         .default([], "none"),
     )
     .option("--cluster-name <name>", "for a peer: --cluster-name of its cluster", "proglog")
-    .action(async (options: IssueOptions) => {
-      await run(options, async (context) => {
+    .action((options: IssueOptions) =>
+      run(options, async (context) => {
         const { kind, name, host: hosts, clusterName, days } = options;
         const folder = folderOf(context, options);
         printFiles(context, await issueFromFiles(folder, { kind, name, hosts, clusterName, days }));
-        return undefined;
-      });
-    });
+      }),
+    );
   command
     .command("browser")
     .description(
@@ -86,14 +84,13 @@ export function define(command: Command, run: Run): void {
     .requiredOption("--name <name>", "name of the client")
     .option(...DIRECTORY)
     .option("--json", "print the path and the password as a JSON object")
-    .action(async (options: NamedOptions) => {
-      await run(options, async (context) => {
+    .action((options: NamedOptions) =>
+      run(options, async (context) => {
         const written = await writeBrowserFile(folderOf(context, options), options.name);
         if (context.json) context.out.json(written);
         else context.out.write(`${written.file}\npassword: ${written.password}\n`);
-        return undefined;
-      });
-    });
+      }),
+    );
 }
 
 function addCommon(command: Command): Command {
@@ -107,26 +104,16 @@ function addCommon(command: Command): Command {
     .option("--json", "print the paths of the files as a JSON object");
 }
 
-function gather(value: string, before: readonly string[]): string[] {
-  return [...before, value];
-}
-
 /** `CONFIG_DIR` and `~/.proglog` are the places that the book uses. */
 function folderOf({ env }: Context, { dir }: CertsOptions): string {
   const folder = dir === undefined ? pathVariable(env, "CONFIG_DIR") : typedPath(dir, "--dir");
   if (folder !== undefined && folder !== "") return folder;
   if (homedir() === "")
-    throw new ProglogError(
-      "CONFIGURATION",
-      "this user has no home directory for the files: set --dir",
-    );
+    throw misconfigured("this user has no home directory for the files: set --dir");
   return path.join(homedir(), ".proglog");
 }
 
-function printFiles(
-  { json, out }: Context,
-  files: { readonly cert: string; readonly key: string },
-): void {
+function printFiles({ json, out }: Context, files: CertificateFiles): void {
   if (json) out.json(files);
   else for (const file of [files.cert, files.key]) out.write(`${file}\n`);
 }

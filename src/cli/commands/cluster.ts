@@ -1,6 +1,9 @@
 import type { Command } from "commander";
+import { onAbort } from "../../base/index.ts";
 import type { ClusterClient, ClusterMember, ClusterStatus } from "../../client/index.ts";
 import { wholeNumber } from "../client-options.ts";
+import { counted, offsetsInWords, rangeInWords } from "../output/words.ts";
+import { defineErase } from "./cluster-erase.ts";
 import { recover } from "../offline/cluster-recover.ts";
 import type { RecoverOptions } from "../offline/cluster-recover.ts";
 import { addPartitionOptions, findPartition } from "../one-partition.ts";
@@ -12,8 +15,6 @@ import {
   retentionOption,
 } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
-import { counted } from "../output/counted.ts";
-import { offsetsInWords } from "../output/offsets.ts";
 import { table } from "../output/table.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
 import { typedPath } from "../user-input.ts";
@@ -43,7 +44,7 @@ export function define(command: Command, run: Run): void {
       description,
       async (context, options, words) => {
         await using client = clientOf(context, options, options.topic);
-        context.signal.addEventListener("abort", () => client.close());
+        onAbort(context.signal, () => client.close());
         await work(context, client, options, words);
       },
     );
@@ -125,28 +126,7 @@ export function define(command: Command, run: Run): void {
     },
   ).argument("<offset>", "first offset to keep", wholeNumber(0));
   addPartitionOptions(deleteBefore);
-  const erase = addCommand(
-    "erase",
-    "erase the content of one record of a partition, or of all up to <end>, on all servers",
-    async (context, client, options, [first = "", end]) => {
-      const from = Number(first);
-      const to = end === undefined ? from + 1 : Number(end);
-      const { topic, partition } = await findPartition(context, options);
-      await client.ask("EraseRecords", { from, to, partition });
-      const erased = `the content of ${rangeInWords(from, to)} is erased`;
-      if (context.json) context.out.json({ topic, partition, from, to });
-      else context.out.line(`${topic}, partition ${partition}: ${erased}`);
-    },
-  )
-    .argument("<offset>", "offset of the record", wholeNumber(0))
-    .argument("[end]", "first offset after the records to erase", wholeNumber(1))
-    .addHelpText(
-      "after",
-      "\nThe records keep their offsets and times. Their content cannot be read any more, and leaves the\n" +
-        "disks of the servers later, usually within ten minutes. `proglog topic list` and the metric\n" +
-        "proglog_log_pending_erasures show what is left. Mirrors, exports and backups keep the content.",
-    );
-  addPartitionOptions(erase);
+  defineErase(command, run);
   defineRecover(command, run);
 }
 
@@ -223,8 +203,4 @@ function archiveLine(archive: NonNullable<ClusterStatus["archive"]>): string {
 function deletedInWords(from: number | undefined, to: number): string {
   if (from === to) return `there was no record below ${to}`;
   return `deleted ${from === undefined ? `the records below ${to}` : rangeInWords(from, to)}`;
-}
-
-function rangeInWords(from: number, to: number): string {
-  return to - from === 1 ? `offset ${from}` : offsetsInWords(from, to);
 }

@@ -13,10 +13,10 @@ export function define(command: Command, run: Run): void {
         '  zsh, in ~/.zshrc after compinit:        eval "$(proglog completion zsh)"\n' +
         "  fish, in ~/.config/fish/config.fish:    proglog completion fish | source",
     )
-    .action(async (shell: Shell) => {
-      await run({}, ({ out }) => {
+    .action((shell: Shell) =>
+      run({}, ({ out }) => {
         out.line(completionScript(shell, command.parent ?? command));
-        return Promise.resolve(undefined);
-      });
-    });
+        return Promise.resolve();
+      }),
+    );
 }

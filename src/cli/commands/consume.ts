@@ -23,6 +23,7 @@ import {
   addClientOptions,
   addressOf,
   addTopicArgument,
+  asArgument,
   connectTo,
   connectToFollow,
   formatOption,
@@ -155,14 +156,6 @@ function searchFields(text: string): readonly SearchField[] {
   return asArgument(() => searchQueryOf({ fields: text.split(",") as SearchField[] }).fields);
 }
 
-function asArgument<T>(read: () => T): T {
-  try {
-    return read();
-  } catch (error) {
-    throw new InvalidArgumentError(`${ProglogError.from(error).message}.`);
-  }
-}
-
 function conflictOfSearch(options: ConsumeOptions): string | undefined {
   if (options.search !== undefined) {
     return options.group && "a group finishes every record that it gets: leave out --search";
@@ -186,7 +179,7 @@ async function consume(
   context: Context,
   options: ConsumeOptions,
   format: RecordFormat,
-): Promise<undefined> {
+): Promise<void> {
   const { signal, out } = context;
   const { topic = DEFAULT_TOPIC, partition, follow = false, limit = Infinity } = options;
   // The output may be a backup, so it must be complete even if the server is behind the leader.
@@ -232,7 +225,6 @@ async function consume(
   } catch (error) {
     if (!(follow && signal.aborted)) throw error;
   }
-  return undefined;
 }
 
 async function onePartition(

@@ -3,7 +3,7 @@ import { rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import * as path from "node:path";
 import type { Command } from "commander";
-import { ProglogError } from "../../base/index.ts";
+import { misconfigured } from "../../base/index.ts";
 import { addAgentOptions, configOf } from "../agent-options.ts";
 import { makeDevSecurity } from "../certificates/dev-security.ts";
 import type { CommonOptions, Run } from "../run.ts";
@@ -40,8 +40,8 @@ export function define(command: Command, run: Run): void {
       "create certificates and an access list, with one client that has all permissions (root) and one that has none",
     )
     .option("--json", "print messages and log events as JSON lines")
-    .action(async (options: DevOptions & Readonly<Record<string, unknown>>) => {
-      await run(options, async (context) => {
+    .action((options: DevOptions & Readonly<Record<string, unknown>>) =>
+      run(options, async (context) => {
         const count = countOf(options.replicas);
         const throwAway = path.join(tmpdir(), `proglog-dev-${randomBytes(6).toString("hex")}`);
         const security =
@@ -75,14 +75,12 @@ export function define(command: Command, run: Run): void {
           if (isThrownAway) await rm(throwAway, { recursive: true, force: true });
           await rm(`${throwAway}-certs`, { recursive: true, force: true });
         }
-        return undefined;
-      });
-    });
+      }),
+    );
 }
 
 function countOf(replicas: string): number {
   const count = /^\d+$/.test(replicas) ? Number(replicas) : 0;
   if (count >= 1 && count <= REPLICAS_MAX) return count;
-  const message = `--replicas ${replicas} must be a number from 1 to ${REPLICAS_MAX}`;
-  throw new ProglogError("CONFIGURATION", message);
+  throw misconfigured(`--replicas ${replicas} must be a number from 1 to ${REPLICAS_MAX}`);
 }

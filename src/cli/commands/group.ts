@@ -1,7 +1,7 @@
 import { Option } from "commander";
 import type { Command } from "commander";
 import { CONSUMER_ORDERS } from "../../api/index.ts";
-import { ALL_PARTITIONS, printable, ProglogError } from "../../base/index.ts";
+import { ALL_PARTITIONS, printable, ProglogError, UINT32_MAX } from "../../base/index.ts";
 import type { ConsumerOrder } from "../../base/index.ts";
 import type { ClusterClient, GroupSummary, Position } from "../../client/index.ts";
 import {
@@ -9,17 +9,16 @@ import {
   position,
   POSITIONS,
   topicOption,
-  UINT32_MAX,
   wholeNumber,
 } from "../client-options.ts";
 import type { PartitionsChoice } from "../client-options.ts";
 import { heldInGroup, printWithHeld } from "../open-transactions.ts";
 import { addOperatorCommand, clientOf } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
-import { counted } from "../output/counted.ts";
 import { groupText, NONE, shown } from "../output/group-text.ts";
-import { namesInWords } from "../output/names.ts";
+import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
+import { counted, namesInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 
 const GROUP_HEADINGS = [
@@ -226,10 +225,19 @@ async function deleteGroup(
   const offsets = before?.partitions
     .filter((each) => each.committed !== null && (topic ?? each.topic) === each.topic)
     .map(({ topic: name, partition, committed }) => ({ topic: name, partition, committed }));
-  if (json) out.json({ deleted: group, topic, offsets });
+  const read = before?.topics.find((each) => (topic ?? each.topic) === each.topic);
+  const kept =
+    read?.deadKeptMs === undefined
+      ? undefined
+      : { dead_topic: read.deadTopic, dead_kept_ms: read.deadKeptMs };
+  if (json) out.json({ deleted: group, topic, offsets, ...kept });
   else if (topic === undefined) out.line(`${printable(group)} was deleted`);
   else out.line(`the offsets of ${printable(group)} for ${topic} were deleted`);
   if (json || offsets === undefined) return;
+  if (kept !== undefined) {
+    const days = counted(Math.floor(kept.dead_kept_ms / 86_400_000), "day");
+    out.line(`its dead letters in ${kept.dead_topic} are kept for ${days}, and then deleted`);
+  }
   const places = offsets.map((each) => `${each.topic}/${each.partition} at ${each.committed}`);
   const count = `${before?.omitted === 0 ? "" : "at least "}${counted(offsets.length, "committed offset")}`;
   terminal.say(`it had ${count}${places.length === 0 ? "" : `: ${namesInWords(places)}`}`);
@@ -237,13 +245,14 @@ async function deleteGroup(
 
 /** Prints one JSON object for each group, or a table. */
 async function list(
-  { signal, json, out }: Context,
+  context: Context,
   cluster: ClusterClient,
   _options: GroupOptions,
   prefix: string,
 ): Promise<void> {
+  const { json, out } = context;
   const rows = [GROUP_HEADINGS];
-  for await (const group of groupsOf(cluster, prefix, signal)) {
+  for await (const group of groupsOf(context, cluster, prefix)) {
     if (json) out.json(group);
     else rows.push(rowOf(group));
   }
@@ -253,12 +262,16 @@ async function list(
 }
 
 async function* groupsOf(
+  context: Context,
   cluster: ClusterClient,
   prefix: string,
-  signal: AbortSignal,
 ): AsyncGenerator<GroupSummary> {
+  const { signal } = context;
   for (let after: string | undefined; ;) {
     const page = await cluster.ask("ListGroups", { prefix, after, limit: 0 }, { signal });
+    if (page.problem !== undefined && after === undefined) {
+      notice(context, `only the groups of Kafka's clients are listed: ${page.problem}`);
+    }
     yield* page.groups;
     if (!page.more) return;
     after = page.groups.at(-1)?.name;

@@ -4,7 +4,7 @@ import { Writable } from "node:stream";
 import type { Readable } from "node:stream";
 import type { Command } from "commander";
 import { userLine } from "../../auth/index.ts";
-import { ProglogError } from "../../base/index.ts";
+import { invalid, ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { readTextLines } from "../lines.ts";
 import type { CommonOptions, Context, Run } from "../run.ts";
@@ -18,14 +18,13 @@ export function define(command: Command, run: Run): void {
       "\nThe password is asked for, or read from standard input. Add the line to --kafka-users-file:\n" +
         "  proglog kafka-user reports >> kafka-users",
     )
-    .action(async (name: string, options: CommonOptions) => {
-      await run(options, async (context) => {
+    .action((name: string, options: CommonOptions) =>
+      run(options, async (context) => {
         const line = await userLine(name, await readPassword(context));
         if (context.json) context.out.json({ name, line });
         else context.out.line(line);
-        return undefined;
-      });
-    });
+      }),
+    );
 }
 
 async function readPassword(context: Context): Promise<string> {
@@ -76,8 +75,4 @@ async function askTwice(stdin: Readable, context: Context): Promise<string> {
   } finally {
     input.close();
   }
-}
-
-function invalid(sentence: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", sentence);
 }

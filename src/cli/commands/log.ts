@@ -2,6 +2,7 @@ import { Option } from "commander";
 import type { Command } from "commander";
 import {
   addressOption,
+  addTlsOptions,
   formatOption,
   partitionsOption,
   position,
@@ -18,7 +19,6 @@ import { importLog } from "../offline/log-import.ts";
 import type { ImportOptions } from "../offline/log-import.ts";
 import { verify } from "../offline/log-verify.ts";
 import type { CommonOptions, Run } from "../run.ts";
-import { addTlsOptions } from "../tls-options.ts";
 
 const DIRECTORY = "<data-directory>";
 
@@ -37,17 +37,17 @@ export function define(command: Command, run: Run): void {
       "read all topics, count their records and report damage; the exit code is 1 if there is any",
     )
     .option("--json", "print one JSON object")
-    .action(async (directory: string, options: CommonOptions) => {
-      await run(options, (context) => verify(context, directory));
-    });
+    .action((directory: string, options: CommonOptions) =>
+      run(options, (context) => verify(context, directory)),
+    );
   command
     .command(`dump ${DIRECTORY}`)
     .description("print each entry of the log, for all topics, as a JSON line")
     .option("--records", "include the records of each entry")
     .option("--json", "print errors as JSON; the entries are always JSON lines")
-    .action(async (directory: string, options: DumpOptions & CommonOptions) => {
-      await run(options, (context) => dump(context, directory, options));
-    });
+    .action((directory: string, options: DumpOptions & CommonOptions) =>
+      run(options, (context) => dump(context, directory, options)),
+    );
   defineExport(command.command("export [data-directory]"), run);
   defineImport(command.command("import [file]"), run);
 }
@@ -117,9 +117,9 @@ function defineImport(command: Command, run: Run): void {
     .addOption(exportFormatOption())
     .addOption(timeoutOption())
     .option("--json", "print the number of appended records as a JSON object")
-    .action(async (file: string | undefined, options: ImportOptions) => {
-      await run(options, (context) => importLog(context, file, options));
-    });
+    .action((file: string | undefined, options: ImportOptions) =>
+      run(options, (context) => importLog(context, file, options)),
+    );
 }
 
 function exportFormatOption(): Option {

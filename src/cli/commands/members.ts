@@ -1,7 +1,7 @@
 import type { Command } from "commander";
 import { IpcClient, parseAddress } from "../../agent/index.ts";
 import type { IpcMember } from "../../agent/index.ts";
-import { asMeant, formatAddress, ProglogError } from "../../base/index.ts";
+import { asMeant, formatAddress, misconfigured, ProglogError } from "../../base/index.ts";
 import { timeoutOption } from "../client-options.ts";
 import * as limits from "../limits.ts";
 import { table } from "../output/table.ts";
@@ -25,15 +25,14 @@ const HEADINGS = ["name", "address", "status", "tags"];
 export function define(command: Command, run: Run): void {
   addOptions(command)
     .option("--json", "print one JSON object for each member")
-    .action(async (options: MembersOptions) => {
-      await run(options, async (context) => {
+    .action((options: MembersOptions) =>
+      run(options, async (context) => {
         await using client = await connectTo(context, options);
         const members = await client.members();
         if (context.json) for (const member of members) context.out.json(fieldsOf(member));
         else context.out.line(table([HEADINGS, ...members.map(row)]));
-        return undefined;
-      });
-    });
+      }),
+    );
   const event = command
     .command("event")
     .description("send a user event to all members")
@@ -50,7 +49,6 @@ export function define(command: Command, run: Run): void {
       await run(options, async (context) => {
         await using client = await connectTo(context, options);
         await client.event(name, Buffer.from(payload), options.coalesce);
-        return undefined;
       });
     },
   );
@@ -78,10 +76,7 @@ async function connectTo({ env }: Context, options: MembersOptions): Promise<Ipc
   const address = given === "" ? ADDRESS : given;
   const at = parseAddress(address);
   if (at === undefined) {
-    throw new ProglogError(
-      "CONFIGURATION",
-      `--serf-rpc-addr ${address} is not an address: use host:port`,
-    );
+    throw misconfigured(`--serf-rpc-addr ${address} is not an address: use host:port`);
   }
   try {
     const timeoutMs = 1_000 * options.timeout;

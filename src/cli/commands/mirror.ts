@@ -1,7 +1,8 @@
 import type { Command } from "commander";
-import { DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
+import { DEFAULT_TOPIC, invalid } from "../../base/index.ts";
 import type { Client } from "../../client/index.ts";
 import {
+  addTlsOptions,
   addTopicArgument,
   connectToFollow,
   partitionsOption,
@@ -11,19 +12,13 @@ import {
   wholeNumber,
 } from "../client-options.ts";
 import type { ConnectionOptions, PartitionsChoice } from "../client-options.ts";
-import { Lag } from "../mirror/lag.ts";
+import * as limits from "../limits.ts";
 import { PartitionMirror, producerNameOf } from "../mirror/partition-mirror.ts";
 import { compactedIn, noticeOfRounds } from "../mirror/resume.ts";
 import { TopicMirror } from "../mirror/topic-mirror.ts";
-import { counted } from "../output/counted.ts";
+import { counted, partitionsInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
-import { addTlsOptions } from "../tls-options.ts";
-import {
-  findTopic,
-  noticeOfAppendTimes,
-  noticeOfOtherTopics,
-  partitionsInWords,
-} from "../topic-shape.ts";
+import { findTopic, noticeOfAppendTimes, noticeOfOtherTopics } from "../topic-shape.ts";
 
 interface MirrorOptions extends ConnectionOptions, PartitionsChoice {
   readonly from: string;
@@ -74,12 +69,12 @@ export function define(command: Command, run: Run): void {
         "A missing topic is created with the partitions and settings of the original, and gets the partitions\n" +
         "that are added there. With an access list, both need the permission administer for the topic.",
     )
-    .action(async (_topic: unknown, options: MirrorOptions) => {
-      await run(options, (context) => mirror(context, options));
-    });
+    .action((_topic: unknown, options: MirrorOptions) =>
+      run(options, (context) => mirror(context, options)),
+    );
 }
 
-async function mirror(context: Context, options: MirrorOptions): Promise<undefined> {
+async function mirror(context: Context, options: MirrorOptions): Promise<void> {
   const { topic = DEFAULT_TOPIC, partition } = options;
   await using original = await connectToFollow(context, options.from, options);
   await using mirrored = await connectToFollow(context, options.to, options);
@@ -94,9 +89,8 @@ async function mirror(context: Context, options: MirrorOptions): Promise<undefin
   // Before the start, no offsets are known.
   if (partitions[0]?.from === undefined) context.signal.throwIfAborted();
   summarize(context, topic, partitions);
-  // The mirror lacks records, which a script must not take for a success.
+  // After a signal the mirror lacks records, so the exit code must not be 0.
   if (options.untilEnd === true) context.signal.throwIfAborted();
-  return undefined;
 }
 
 async function mirrorPartition(
@@ -107,12 +101,12 @@ async function mirrorPartition(
   const { signal, json, terminal } = context;
   const { topic = DEFAULT_TOPIC, shift: [shift = 0, ...others] = [], untilEnd = false } = options;
   if (others.length > 0) {
-    throw new ProglogError("INVALID_ARGUMENT", "--shift has several offsets, for one partition");
+    throw invalid("--shift has several offsets, for one partition");
   }
   const partition = typeof options.partition === "number" ? options.partition : 0;
   const choice = partition === 0 && topic === DEFAULT_TOPIC ? {} : { ...options, partition };
   const source = topicOf(original, choice);
-  // The partition of a new topic is 0, so others must be created before.
+  // An append creates a topic with partition 0 only. Any other partition must exist already.
   const target = topicOf(mirrored, choice, partition === 0);
   if (topic !== DEFAULT_TOPIC) {
     // The copy itself reports the error, if it has one too.
@@ -135,11 +129,10 @@ async function mirrorPartition(
     },
     options.name ?? producerNameOf({ topic, partition }),
   );
-  await using lag = new Lag(terminal.progress(), async () => {
+  await using _lag = showLag(context, async () => {
     const { next, stable = next } = await source.offsets({ signal });
     return `at offset ${copy.next}, ${Math.max(0, stable - copy.next)} behind`;
   });
-  lag.start();
   const onStart = (from: number): void => {
     if (!json) terminal.say(`mirroring from offset ${from}`);
   };
@@ -155,11 +148,10 @@ async function mirrorTopic(
 ): Promise<readonly PartitionMirror[]> {
   const options = { original, mirrored, topic, shifts, producerName, follow: !untilEnd };
   const copy = new TopicMirror(context, options);
-  await using lag = new Lag(
-    context.terminal.progress(),
+  await using _lag = showLag(
+    context,
     async () => `${counted(await copy.behind(), "record")} behind`,
   );
-  lag.start();
   await copy.run();
   return copy.partitions;
 }
@@ -170,11 +162,32 @@ function summarize(
   mirrors: readonly PartitionMirror[],
 ): void {
   const partitions = mirrors.map(({ from, next }, partition) => ({ partition, from, next }));
-  // As before whole topics were copied, `from` and `next` are those of the first partition.
+  // `from` and `next` are those of the first partition, because scripts for earlier releases read them.
   const { from, next } = partitions[0] ?? {};
   const copied = mirrors.reduce((sum, each) => sum + each.copied, 0);
   const records = counted(copied, "record");
   if (json) out.json(mirrors.length === 1 ? { from, next } : { from, next, partitions });
   else if (mirrors.length === 1) terminal.say(`mirrored ${records}, up to offset ${next}`);
   else terminal.say(`mirrored ${records} in ${partitionsInWords(mirrors.length)} of ${topic}`);
+}
+
+/** Shows on a terminal how far the mirror is behind, until the result is disposed. */
+function showLag({ terminal }: Context, describe: () => Promise<string>): AsyncDisposable {
+  const progress = terminal.progress();
+  let reading: Promise<void> | undefined;
+  const update = (): void => {
+    reading ??= describe()
+      .then((text) => progress.show(() => text))
+      // The copy reports errors of the source.
+      .catch(() => undefined)
+      .finally(() => (reading = undefined));
+  };
+  const timer = progress.isShown ? setInterval(update, limits.mirrorLagMs) : undefined;
+  return {
+    async [Symbol.asyncDispose]() {
+      clearInterval(timer);
+      await reading;
+      progress.clear();
+    },
+  };
 }

@@ -3,7 +3,7 @@ import { addAbortSignal } from "node:stream";
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { decodeBase64, readRecordLine } from "../../api/index.ts";
-import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, invalid, ProglogError } from "../../base/index.ts";
 import type { Ack, Client, Compression, RecordHeader, RecordInput } from "../../client/index.ts";
 import {
   addClientOptions,
@@ -19,8 +19,8 @@ import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { watchOrigins } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { JSON_LINE_BYTES_MAX, readTextLines } from "../lines.ts";
-import { counted } from "../output/counted.ts";
 import { noticeOnce } from "../output/notice.ts";
+import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import { findTopic, noticeOfPartitions } from "../topic-shape.ts";
 
@@ -108,7 +108,7 @@ function header(text: string): RecordHeader {
   return { key: text.slice(0, at), value: Buffer.from(text.slice(at + 1)) };
 }
 
-async function produce(context: Context, options: ProduceOptions): Promise<undefined> {
+async function produce(context: Context, options: ProduceOptions): Promise<void> {
   const failed = new AbortController();
   const signal = AbortSignal.any([context.signal, failed.signal]);
   const acks = new Acks(context, () => failed.abort());
@@ -155,7 +155,6 @@ async function produce(context: Context, options: ProduceOptions): Promise<undef
     });
   }
   if (isOutputClosed) throw acks.outputClosed();
-  return undefined;
 }
 
 /** A tombstone in another partition than its key deletes nothing, and no default is right for all writers. */
@@ -166,8 +165,7 @@ async function requireOnePartition(
 ): Promise<void> {
   const count = (await findTopic(client, name, signal))?.partitions.length ?? 1;
   if (count === 1) return;
-  throw new ProglogError(
-    "INVALID_ARGUMENT",
+  throw invalid(
     `${name} has ${count} partitions, and a tombstone deletes its key only in its own: add --partition all if the key chose the partition of its records, or the number of that partition`,
   );
 }

@@ -1,6 +1,7 @@
 import { InvalidArgumentError, Option } from "commander";
 import type { Command } from "commander";
 import { restoreDataDirectory } from "../../agent/index.ts";
+import { pointText, shellWord } from "../../archive/index.ts";
 import type { RestoreTarget } from "../../archive/index.ts";
 import { parseMoment } from "../../base/index.ts";
 import {
@@ -8,13 +9,13 @@ import {
   locationOf,
   locationWords,
   pointJson,
-  pointText,
   reachStore,
-  shellWord,
   withProgress,
 } from "../archive/archive-work.ts";
 import type { StoreChoice } from "../archive/archive-work.ts";
 import { wholeNumber } from "../client-options.ts";
+import { notice } from "../output/notice.ts";
+import { sizeInWords } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import { typedPath } from "../user-input.ts";
 
@@ -23,6 +24,7 @@ interface RestoreOptions extends StoreChoice {
   readonly to?: number;
   readonly toIndex?: number;
   readonly takeOver?: boolean;
+  readonly allowLostErasures?: boolean;
 }
 
 const TIMES = "2026-01-31T12:00:00Z (without a zone: UTC)";
@@ -54,14 +56,20 @@ export function define(command: Command, run: Run): void {
         "give the continuous archive to the restored cluster; its former cluster can no longer write to it",
       ).conflicts(["to", "toIndex"]),
     )
+    .addOption(
+      new Option(
+        "--allow-lost-erasures",
+        "restore a target before a lost part of the archive; records that this part erased come back",
+      ).conflicts("takeOver"),
+    )
     .addHelpText(
       "after",
       "\nThe result is a new cluster of one server, which others can join.\n" +
         "proglog archive status shows the times that can be restored.",
     )
-    .action(async (source: string, options: RestoreOptions) => {
-      await run(options, (context) => restore(context, locationOf(source), options));
-    });
+    .action((source: string, options: RestoreOptions) =>
+      run(options, (context) => restore(context, locationOf(source), options)),
+    );
 }
 
 function time(text: string): number {
@@ -75,11 +83,7 @@ function targetOf({ to, toIndex }: RestoreOptions): RestoreTarget {
   return toIndex === undefined ? { kind: "end" } : { kind: "index", index: toIndex };
 }
 
-async function restore(
-  context: Context,
-  location: string,
-  options: RestoreOptions,
-): Promise<undefined> {
+async function restore(context: Context, location: string, options: RestoreOptions): Promise<void> {
   const { out, json, signal, terminal } = context;
   const { takeOver = false } = options;
   const dataDir = typedPath(options.dataDir, "--data-dir");
@@ -91,15 +95,27 @@ async function restore(
       dataDir,
       target: targetOf(options),
       takeOver,
+      allowLostErasures: options.allowLostErasures,
       signal,
       observer: terminal.observer("warn", json),
+      onStart: ({ totalBytes, neededBytes, freeBytes, reserveBytes }) => {
+        const [total, needed] = [sizeInWords(totalBytes), sizeInWords(neededBytes)];
+        if (!json)
+          terminal.line(`reading ${total}; the restore needs about ${needed} of disk space`);
+        if (freeBytes >= neededBytes + reserveBytes) return;
+        notice(
+          context,
+          `only ${sizeInWords(freeBytes)} are free in ${dataDir}. The restore needs about ${needed}, and its server ` +
+            `accepts appends only while another ${sizeInWords(reserveBytes)} are free: free some space`,
+        );
+      },
       onProgress: ({ doneBytes, totalBytes }) => show(doneBytes / totalBytes, doneBytes),
     }),
   );
   const { clusterId } = restored;
   if (json) {
     out.json({ dataDir, ...pointJson(restored), clusterId, tookOver: takeOver });
-    return undefined;
+    return;
   }
   const archive = takeOver ? ` --archive ${locationWords(location, options)}` : "";
   out.line(
@@ -108,5 +124,4 @@ async function restore(
   out.line(`start its server: proglog agent --data-dir ${shellWord(dataDir)}${archive}`);
   out.line("then add other servers with empty directories, and restart the clients");
   if (!takeOver) out.line("its backups and its archive need a new location");
-  return undefined;
 }

@@ -9,16 +9,15 @@ const HEADINGS = ["id", "rpc address", "http address", "role", "leads", "next of
 
 export function define(command: Command, run: Run): void {
   addClientOptions(command);
-  command.option("--json", "print one JSON object").action(async (options: ClientOptions) => {
-    await run(options, async (context) => {
+  command.option("--json", "print one JSON object").action((options: ClientOptions) =>
+    run(options, async (context) => {
       const { out, json, signal } = context;
       await using client = connectTo(context, addressOf(context, options), options);
       const listings = await client.servers({ signal });
       if (json) out.json(listings);
       else out.line(table([HEADINGS, ...listings.servers.map(row)]));
-      return undefined;
-    });
-  });
+    }),
+  );
 }
 
 function row(server: ServerListing): string[] {

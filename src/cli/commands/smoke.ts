@@ -1,7 +1,6 @@
 import { randomUUID } from "node:crypto";
-import { setTimeout as pause } from "node:timers/promises";
 import type { Command } from "commander";
-import { ProglogError } from "../../base/index.ts";
+import { pause, ProglogError } from "../../base/index.ts";
 import type { Client, ServerListing } from "../../client/index.ts";
 import { addClientOptions, addressOf, connectTo, wholeNumber } from "../client-options.ts";
 import type { ClientOptions } from "../client-options.ts";
@@ -34,12 +33,10 @@ export function define(command: Command, run: Run): void {
     .option("--records <number>", "number of records to append and read back", wholeNumber(1), 10)
     .option("--json", "print one JSON object for each server")
     .addHelpText("after", "\nThe records are appended to the log and are not deleted afterwards.")
-    .action(async (options: SmokeOptions) => {
-      await run(options, (context) => smoke(context, options));
-    });
+    .action((options: SmokeOptions) => run(options, (context) => smoke(context, options)));
 }
 
-async function smoke(context: Context, options: SmokeOptions): Promise<undefined> {
+async function smoke(context: Context, options: SmokeOptions): Promise<void> {
   const { out, json, signal } = context;
   await using client = connectTo(context, addressOf(context, options), options);
   const servers = await untilComplete(client, options, signal);
@@ -60,7 +57,6 @@ async function smoke(context: Context, options: SmokeOptions): Promise<undefined
   const records = written.size;
   if (json) for (const each of found) out.json({ ...each.server, records, seconds: each.seconds });
   else out.line(table([HEADINGS, ...found.map((each) => row(each, records))]));
-  return undefined;
 }
 
 /** Waits up to `--timeout` until the cluster is complete, because a new one needs a moment. */
@@ -79,7 +75,7 @@ async function untilComplete(
       const sentence = `servers of the cluster: ${servers.length} (${ids}), ${missing}`;
       throw new ProglogError("UNAVAILABLE", sentence);
     }
-    await pause(limits.retryDelayMsMax, undefined, { signal });
+    await pause(limits.retryDelayMsMax, signal);
   }
 }
 

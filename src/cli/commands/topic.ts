@@ -6,14 +6,15 @@ import {
   DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
   hasCompactPolicy,
+  invalid,
   isInternalName,
-  ProglogError,
   retentionOf,
   storedSettings,
   topicSettingNotices,
+  UINT32_MAX,
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../client/index.ts";
-import { addressOf, connectTo, topicName, UINT32_MAX, wholeNumber } from "../client-options.ts";
+import { addressOf, connectTo, topicName, wholeNumber } from "../client-options.ts";
 import { heldInTopic, printWithHeld } from "../open-transactions.ts";
 import {
   addOperatorCommand,
@@ -22,10 +23,10 @@ import {
   retentionOption,
 } from "../operator.ts";
 import type { OperatorOptions } from "../operator.ts";
-import { counted } from "../output/counted.ts";
 import { notice } from "../output/notice.ts";
 import { table } from "../output/table.ts";
 import { described, recordsOf, rowOf, TOPIC_HEADINGS } from "../output/topic-text.ts";
+import { counted } from "../output/words.ts";
 import type { Context, Run } from "../run.ts";
 import { currentTopic, findTopic } from "../topic-shape.ts";
 
@@ -35,7 +36,7 @@ const NOTHING_TO_SET =
 export function define(command: Command, run: Run): void {
   command.addHelpText(
     "after",
-    "\nWith an access list, create, set and delete need the permission administer, for the topic or for default.",
+    "\nWith an access list, create, set, truncate and delete need the permission administer, for the topic or for default.",
   );
   const add = (
     usage: string,
@@ -72,7 +73,7 @@ export function define(command: Command, run: Run): void {
       const { partitions = 0 } = options;
       const settings = settingsOf(options, await presentSettings(context, options, name));
       if (partitions === 0 && Object.keys(settings).length === 0) {
-        throw new ProglogError("INVALID_ARGUMENT", NOTHING_TO_SET);
+        throw invalid(NOTHING_TO_SET);
       }
       await using cluster = clientOf(context, options);
       const { signal, json, out } = context;
@@ -85,6 +86,21 @@ export function define(command: Command, run: Run): void {
   set.argument("<name>", "name of the topic", topicName);
   addSettings(set, "new number of partitions; it cannot decrease");
 
+  add(
+    "truncate",
+    "delete all records of a topic, and keep the topic",
+    async (context, options, name) => {
+      await using cluster = clientOf(context, options);
+      const { signal, json, out } = context;
+      const { partitions } = await cluster.ask("TruncateTopic", { name }, { signal });
+      if (json) out.json({ topic: name, partitions });
+      else
+        out.line(
+          `all records of ${name} were deleted, in ${counted(partitions.length, "partition")}`,
+        );
+    },
+  ).argument("<name>", "name of the topic", topicName);
+
   add("delete", "delete a topic with all its records", async (context, options, name) => {
     await using cluster = clientOf(context, options);
     await using client = connectTo(context, addressOf(context, options), options);
@@ -93,7 +109,7 @@ export function define(command: Command, run: Run): void {
     const topic = await findTopic(client, name, signal).catch(() => undefined);
     if (isInternalName(name, { named: () => topic }) && options.force !== true) {
       const message = `${name} has the offsets of all consumer groups: delete one with proglog group delete, or all with --force`;
-      throw new ProglogError("INVALID_ARGUMENT", message);
+      throw invalid(message);
     }
     await cluster.ask("DeleteTopic", { name }, { signal });
     const had = topic && { partitions: topic.partitions.length, records: recordsOf(topic) };
@@ -116,7 +132,7 @@ export function define(command: Command, run: Run): void {
       if (name === DEFAULT_TOPIC) {
         const message =
           "default has one partition: proglog cluster status shows its offsets and its retention";
-        throw new ProglogError("INVALID_ARGUMENT", message);
+        throw invalid(message);
       }
       const topic = await client.describeTopic(name, { signal });
       const held = await heldInTopic(context, options, topic);
@@ -195,8 +211,7 @@ function settingsOf(options: OperatorOptions, present: TopicSettings): TopicSett
   if (options.compact !== true) return given;
   const policy = given["cleanup.policy"];
   if (policy !== undefined && !hasCompactPolicy(given)) {
-    const message = `--compact contradicts cleanup.policy=${policy}: leave one of them out`;
-    throw new ProglogError("INVALID_ARGUMENT", message);
+    throw invalid(`--compact contradicts cleanup.policy=${policy}: leave one of them out`);
   }
   // A leader of release 0.2.0 would not add it.
   const enabled = { [COMPACTION_ENABLED]: "true" };

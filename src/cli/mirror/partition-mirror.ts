@@ -7,6 +7,7 @@ import {
   DEFAULT_TOPIC,
   gapBatch,
   MAY_BE_INCOMPLETE,
+  onAbort,
   portableBatch,
   ProglogError,
   readBatchHeader,
@@ -14,9 +15,8 @@ import {
 import type { TopicPartition } from "../../base/index.ts";
 import type { Producer, RecordsOptions } from "../../client/index.ts";
 import { openBatch } from "../../compression/index.ts";
-import { oversizedBatch, toAppend } from "../copied-record.ts";
+import { oversizedBatch, splitAtGaps, toAppend } from "../copied-record.ts";
 import * as limits from "../limits.ts";
-import { splitAtGaps } from "../record-runs.ts";
 import { Pieces } from "./pieces.ts";
 import { startOf } from "./resume.ts";
 import type { PartitionPair } from "./resume.ts";
@@ -54,8 +54,7 @@ export class PartitionMirror {
     const producer = this.pair.target.producer({ name: this.#producerName });
     // A failed append ends the read at once: the next record of the source may come much later.
     const stop = new AbortController();
-    const end = (): void => stop.abort();
-    signal.addEventListener("abort", end);
+    const release = onAbort(signal, () => stop.abort());
     try {
       // Identify first: it fences an earlier process, whose appends could otherwise arrive after the end was read.
       await producer.identify({ signal });
@@ -69,7 +68,7 @@ export class PartitionMirror {
         if (!stop.signal.aborted || ProglogError.from(error).code !== "CANCELLED") explained(error);
       });
     } finally {
-      signal.removeEventListener("abort", end);
+      release();
       await producer.close().catch(explained);
     }
   }
@@ -94,7 +93,7 @@ export class PartitionMirror {
       while (taken < end)
         await addPiece(gapBatch(0, Math.min(end - taken, limits.batchRecordsMax)));
     };
-    // A copy that must be complete waits for open transactions, and any other is repeated.
+    // An incomplete read is harmless: `isComplete` waits for open transactions, and other copies run again.
     const range = { ...options, from: taken, signal: stop.signal, ...MAY_BE_INCOMPLETE };
     for await (const batches of source.batches(range)) {
       // Otherwise, each transaction would cost two round trips.

@@ -1,5 +1,10 @@
-import { setTimeout as pause } from "node:timers/promises";
-import { batchBaseOffset, batchEndOffset, isGapBatch, ProglogError } from "../../base/index.ts";
+import {
+  batchBaseOffset,
+  batchEndOffset,
+  isGapBatch,
+  pause,
+  ProglogError,
+} from "../../base/index.ts";
 import type { Topic } from "../../client/index.ts";
 import * as limits from "../limits.ts";
 import { endOf } from "../topic-shape.ts";
@@ -51,7 +56,7 @@ export class Pieces {
         const isRepeated = code === "OFFSET_MISMATCH" && attempt > 1;
         if (isRepeated && (await endOf(this.#target, signal)) === end) break;
         if (!retryable || attempt >= limits.followRetryAttemptsMax) throw caught;
-        await pause(limits.mirrorPollMs, undefined, { signal });
+        await pause(limits.mirrorPollMs, signal);
       }
     }
     return offsetsIn(batches.filter(isGapBatch));

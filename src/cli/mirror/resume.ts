@@ -12,7 +12,7 @@ import type { TopicInfo } from "../../base/index.ts";
 import type { Client, LogRecord, RecordInput, RecordsOptions, Topic } from "../../client/index.ts";
 import { toAppend } from "../copied-record.ts";
 import { notice } from "../output/notice.ts";
-import { offsetsInWords } from "../output/offsets.ts";
+import { offsetsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
 import { endOf, findTopic } from "../topic-shape.ts";
 

@@ -1,11 +1,10 @@
 import { setMaxListeners } from "node:events";
-import { setTimeout as pause } from "node:timers/promises";
-import { ProglogError } from "../../base/index.ts";
+import { invalid, onAbort, pause, ProglogError } from "../../base/index.ts";
 import type { PartitionInfo, TopicInfo } from "../../base/index.ts";
 import type { Client } from "../../client/index.ts";
 import * as limits from "../limits.ts";
-import { counted } from "../output/counted.ts";
 import { notice } from "../output/notice.ts";
+import { counted, partitionsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
 import {
   creatable,
@@ -14,7 +13,6 @@ import {
   findTopic,
   noticeOfAppendTimes,
   noticeOfSettings,
-  partitionsInWords,
   shapeOf,
 } from "../topic-shape.ts";
 import { PartitionMirror, producerNameOf } from "./partition-mirror.ts";
@@ -64,8 +62,7 @@ export class TopicMirror {
     const source = await currentTopic(original, topic, signal);
     await this.#prepareTarget(source);
     signal.throwIfAborted();
-    const end = (): void => this.#stop.abort();
-    signal.addEventListener("abort", end);
+    const release = onAbort(signal, () => this.#stop.abort());
     try {
       this.#add(source);
       await (this.#options.follow ? this.#follow(source) : this.#copyToEnd(source));
@@ -73,7 +70,7 @@ export class TopicMirror {
       this.#fail(error);
     }
     await Promise.all(this.#streams);
-    signal.removeEventListener("abort", end);
+    release();
     if (this.#failure !== undefined) throw this.#failure;
   }
 
@@ -117,7 +114,7 @@ export class TopicMirror {
     const { shifts, topic } = this.#options;
     if (shifts.length > partitions.length) {
       const message = `--shift has ${shifts.length} offsets, but ${topic} has ${counted(partitions.length, "partition")}`;
-      throw new ProglogError("INVALID_ARGUMENT", message);
+      throw invalid(message);
     }
     const needed = partitions.map(({ lowest }, partition) =>
       this.#endBefore(partition) > 0
@@ -155,8 +152,7 @@ export class TopicMirror {
   /** Partitions cannot be removed again, so they are added only to a topic that has copies of the source. */
   async #checkIsMirror({ name, partitions }: TopicInfo, count: number): Promise<void> {
     if (partitions.every(({ next }) => next === 0)) {
-      throw new ProglogError(
-        "INVALID_ARGUMENT",
+      throw invalid(
         `the target ${name} has ${counted(partitions.length, "partition")}, but the original has ${count}: run proglog topic set ${name} --partitions ${count} there, or copy one --partition`,
       );
     }
@@ -181,7 +177,7 @@ export class TopicMirror {
     });
   }
 
-  /** Takes on the partitions that are new. */
+  /** Creates the mirrors of new partitions, and starts their streams. */
   #add(source: TopicInfo): void {
     const { json, terminal } = this.#context;
     const count = source.partitions.length;
@@ -215,7 +211,7 @@ export class TopicMirror {
         if (!ProglogError.from(error).retryable || failures > limits.followRetryAttemptsMax)
           throw error;
       }
-      await pause(limits.mirrorPollMs, undefined, { signal });
+      await pause(limits.mirrorPollMs, signal);
     }
   }
 
@@ -227,7 +223,7 @@ export class TopicMirror {
     });
   }
 
-  /** Describes the source again, and takes on its new partitions. */
+  /** Describes the source again, and adds its new partitions. */
   async #refresh({ id }: TopicInfo): Promise<TopicInfo> {
     const { mirrored, topic } = this.#options;
     const { signal } = this.#stop;
@@ -309,13 +305,10 @@ export class TopicMirror {
       shiftFlag: (shift: number): string =>
         Array.from({ length }, (_, at) => (at === partition ? shift : this.#shiftOf(at))).join(),
     };
-    if (producerName === undefined) {
-      return new PartitionMirror(pair, producerNameOf({ topic, partition }));
-    }
-    return new PartitionMirror(
-      pair,
-      partition === 0 ? producerName : `${producerName}/${partition}`,
-    );
+    const suffix = partition === 0 ? "" : `/${partition}`;
+    const name =
+      producerName === undefined ? producerNameOf({ topic, partition }) : producerName + suffix;
+    return new PartitionMirror(pair, name);
   }
 
   #hasStream(partition: number): boolean {

@@ -1,7 +1,7 @@
 import { statSync } from "node:fs";
 import { parseAddress, recoverDataLog } from "../../agent/index.ts";
-import { ProglogError } from "../../base/index.ts";
-import { offsetsInWords } from "../output/offsets.ts";
+import { invalid, misconfigured, ProglogError } from "../../base/index.ts";
+import { offsetsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
 
 export interface RecoverOptions {
@@ -21,14 +21,14 @@ export async function recover(
   { out, json, terminal }: Context,
   directory: string,
   { yes = false }: RecoverOptions,
-): Promise<undefined> {
+): Promise<void> {
   terminal.warn(...WARNING);
   if (!isDirectory(directory) && parseAddress(directory) !== undefined) {
     const text = `${directory} is an address: recover works on the directory of a stopped server, on its machine`;
-    throw new ProglogError("INVALID_ARGUMENT", text);
+    throw invalid(text);
   }
   if (!yes) {
-    throw new ProglogError("CONFIGURATION", "nothing was changed: to confirm, give --yes");
+    throw misconfigured("nothing was changed: to confirm, give --yes");
   }
   const observer = terminal.observer("warn", json);
   const recovered = await recoverDataLog(directory, observer).catch((error: unknown) => {
@@ -36,7 +36,7 @@ export async function recover(
   });
   if (json) {
     out.json(recovered);
-    return undefined;
+    return;
   }
   const { name, before, lowest, next, damagedRecords, clusterId } = recovered;
   const others = before.filter((each) => each !== name);
@@ -44,7 +44,6 @@ export async function recover(
   const kept = offsetsInWords(lowest, next);
   out.line(`${kept}, of which ${damagedRecords} are damaged: reading them fails with DATA_LOSS`);
   out.line(`the id of the new cluster is ${clusterId}`);
-  return undefined;
 }
 
 function isDirectory(path: string): boolean {

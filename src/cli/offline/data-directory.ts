@@ -1,7 +1,17 @@
+/** Opens and reads the log of a stopped server, and continues after damage. */
 import { openDataLog, SETTINGS } from "../../agent/index.ts";
 import type { DataLog } from "../../agent/index.ts";
-import { ProglogError } from "../../base/index.ts";
-import { isUnreadable } from "../../compression/index.ts";
+import { isCompactedAway, isCompressed, isEmptiedBatch, ProglogError } from "../../base/index.ts";
+import { inflateBatch, isUnreadable } from "../../compression/index.ts";
+import { offsetsOf, partsIn } from "../../log/index.ts";
+import type {
+  DamagedRange,
+  Entry,
+  Log,
+  Partition,
+  PartitionId,
+  TopicTable,
+} from "../../log/index.ts";
 import type { Context } from "../run.ts";
 import { typedPath } from "../user-input.ts";
 
@@ -27,12 +37,107 @@ export function openOffline(
   return openDataLog(settings, { mustExist: readOnly, readOnly, offline: true, observer });
 }
 
-/** Reports damage or an unreadable batch, and returns the offset after it, from `detail` of the error. Rethrows all other errors. */
-export function skipDamage(caught: unknown, detail: string, context: Context): number {
-  const error = ProglogError.from(caught);
-  const next = Number(error.details[detail]);
-  const isSkipped = error.code === "DATA_LOSS" || isUnreadable(caught);
-  if (!isSkipped || !Number.isSafeInteger(next)) throw caught;
-  context.report(error);
-  return next;
+/** All readable entries in groups. Passes the error of each damaged range to `onDamage`, and continues after it. */
+export async function* readableEntries(
+  log: Log,
+  signal: AbortSignal,
+  onDamage: (error: ProglogError) => void,
+): AsyncGenerator<readonly Entry[], void, undefined> {
+  let ranges: readonly DamagedRange[] | undefined;
+  for (let index = log.firstIndex; index <= log.lastIndex;) {
+    signal.throwIfAborted();
+    let entries: readonly Entry[];
+    try {
+      entries = await log.readEntries(index, { maxBytes: READ_BYTES });
+    } catch (caught) {
+      const error = ProglogError.from(caught);
+      if (error.code !== "DATA_LOSS") throw caught;
+      // The error has the damaged offsets; the indexes are known only after a scan of the log.
+      ranges ??= [...(await log.verify(signal)).values()].flat();
+      const range = ranges.find((each) => each.fromIndex <= index && index <= each.toIndex);
+      if (range === undefined) throw caught;
+      onDamage(error);
+      index = range.toIndex + 1;
+      continue;
+    }
+    yield entries;
+    index = (entries.at(-1)?.index ?? log.lastIndex) + 1;
+  }
+}
+
+/** Records of a topic that should be in the log and are not. */
+export interface TopicGap {
+  readonly topic: string;
+  readonly partition: number;
+  readonly fromOffset: number;
+  /** The first offset after the gap. */
+  readonly toOffset: number;
+}
+
+/** The partition whose readers get the batches stored under an id; undefined for an unfinished copy. */
+function readersOf(topics: TopicTable, id: PartitionId): Partition | undefined {
+  const copy = topics.copyWithId(id.topicId);
+  if (copy === undefined) return topics.partition(id);
+  return copy.state.isCurrent ? copy.origin : undefined;
+}
+
+/** Reads the whole log, and returns the gaps in the offsets of its present topics and their copies. */
+export async function findTopicGaps(log: Log, signal: AbortSignal): Promise<TopicGap[]> {
+  if (log.topics.size === 0) return [];
+  const gaps: TopicGap[] = [];
+  /** The next expected offsets. Removed records are not expected. */
+  const expected = new Map<Partition, number>();
+  const found = (stored: Partition, from: number, to: number): void => {
+    const fromOffset = expected.get(stored) ?? stored.ownLowestOffset;
+    const read = from > fromOffset ? readersOf(log.topics, stored) : undefined;
+    if (read !== undefined) {
+      gaps.push({ topic: read.topic.name, partition: read.partition, fromOffset, toOffset: from });
+    }
+    expected.set(stored, Math.max(fromOffset, to));
+  };
+  for await (const entries of readableEntries(log, signal, () => undefined)) {
+    for (const entry of entries) {
+      for (const part of partsIn(entry)) {
+        const partition = log.topics.partition(part);
+        const { from, to } = offsetsOf(part.batch);
+        // A follower can lack the switch that has replaced them. Readers need them until then.
+        const isCopy = log.topics.copyWithId(part.topicId) !== undefined;
+        const isReplaced = isCopy ? isEmptiedBatch(part.batch) : isCompactedAway(part.batch);
+        if (partition !== undefined && !isReplaced) found(partition, from, to);
+      }
+    }
+  }
+  for (const { partitions } of log.topics.all) {
+    for (const each of partitions) found(each, each.nextOffset, each.nextOffset);
+  }
+  for (const copy of log.topics.copies) found(copy, copy.nextOffset, copy.nextOffset);
+  return gaps;
+}
+
+/** Records that are stored as their producer sent them, and cannot be decoded. */
+export interface UnreadableBatch extends TopicGap {
+  readonly reason: string;
+}
+
+/** Decodes all compressed batches of the present topics, except deleted and wholly erased ones. */
+export async function findUnreadable(log: Log, signal: AbortSignal): Promise<UnreadableBatch[]> {
+  const found: UnreadableBatch[] = [];
+  if (log.topics.size === 0) return found;
+  for await (const entries of readableEntries(log, signal, () => undefined)) {
+    const parts = entries.flatMap(partsIn);
+    for (const part of parts.filter(({ batch }) => isCompressed(batch))) {
+      const read = readersOf(log.topics, part);
+      const { from, to } = offsetsOf(part.batch);
+      if (read === undefined || to <= (log.topics.partition(part)?.ownLowestOffset ?? 0)) continue;
+      const [erased] = log.topics.erasures.within(read, { from, to });
+      if (erased?.from === from && erased.to === to) continue;
+      await inflateBatch(part.batch).catch((error: unknown) => {
+        if (!isUnreadable(error)) throw error;
+        const topic = read.topic.name;
+        const reason = error.message;
+        found.push({ topic, partition: read.partition, fromOffset: from, toOffset: to, reason });
+      });
+    }
+  }
+  return found;
 }

@@ -14,6 +14,7 @@ import {
   checkPartitionCount,
   checkTopicName,
   checkTopicSettings,
+  invalid,
   ProglogError,
 } from "../../base/index.ts";
 import type { TopicPartition, TopicSettings } from "../../base/index.ts";
@@ -68,7 +69,7 @@ function markOf(fields: Readonly<Record<string, unknown>>): Mark {
       return { export: kind, topic, partition, firstOffset };
     }
   }
-  throw new ProglogError("INVALID_ARGUMENT", "it marks neither a topic, a partition nor the end");
+  throw invalid("it marks neither a topic, a partition nor the end");
 }
 
 function isCount(value: unknown): value is number {

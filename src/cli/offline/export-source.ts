@@ -17,20 +17,19 @@ import type { TopicInfo, TopicPartition } from "../../base/index.ts";
 import { recordToJson } from "../../api/index.ts";
 import type { DataLog } from "../../agent/index.ts";
 import type { Client, Position } from "../../client/index.ts";
-import { openBatch } from "../../compression/index.ts";
+import { isUnreadable, openBatch } from "../../compression/index.ts";
 import { durableRecords } from "../../embedded/index.ts";
 import type { DurableRecords } from "../../embedded/index.ts";
 import type { Topic } from "../../log/index.ts";
+import { splitAtGaps } from "../copied-record.ts";
 import * as limits from "../limits.ts";
 import { notice } from "../output/notice.ts";
-import { writeRecord } from "../output/record-output.ts";
-import { splitAtGaps } from "../record-runs.ts";
+import { writeRecord } from "../output/record-printer.ts";
 import type { Context } from "../run.ts";
 import { currentTopic, shapeOf } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
-import { READ_BYTES, skipDamage } from "./data-directory.ts";
-import { findTopicGaps } from "./log-entries.ts";
-import type { TopicGap } from "./log-entries.ts";
+import { findTopicGaps, READ_BYTES } from "./data-directory.ts";
+import type { TopicGap } from "./data-directory.ts";
 
 export type ExportFormat = "json" | "batches";
 
@@ -115,7 +114,7 @@ export class DirectorySource implements ExportSource {
         }
       } catch (caught) {
         const error = await this.#withEnd(caught, range, offset);
-        offset = skipDamage(error, "to_offset", this.#context);
+        offset = skipDamage(error, this.#context);
         this.isDamaged = true;
       }
       if (out.isFull) await out.flush();
@@ -147,6 +146,16 @@ export class DirectorySource implements ExportSource {
   [Symbol.asyncDispose](): Promise<void> {
     return this.#data.close();
   }
+}
+
+/** Reports damage or an unreadable batch, and returns the offset after it. Rethrows all other errors. */
+function skipDamage(caught: unknown, context: Context): number {
+  const error = ProglogError.from(caught);
+  const next = Number(error.details["to_offset"]);
+  const isSkipped = error.code === "DATA_LOSS" || isUnreadable(caught);
+  if (!isSkipped || !Number.isSafeInteger(next)) throw caught;
+  context.report(error);
+  return next;
 }
 
 /** Resolves to the number of records from `from` on. */
@@ -229,7 +238,7 @@ export class ClusterSource implements ExportSource {
     return { topic, partition, from, end: next };
   }
 
-  /** Goes on past the end if a round has meanwhile replaced records by later ones. Their keys would be missing. */
+  /** Continues after the end if compaction has meanwhile replaced records by later ones, whose keys would be missing. */
   async write(first: PartitionRange): Promise<number> {
     let range = first;
     let count = 0;

@@ -2,6 +2,7 @@
 import { readRecordLine } from "../../api/index.ts";
 import {
   batchSizeAt,
+  invalid,
   isCompressed,
   ProglogError,
   validateBatch,
@@ -123,5 +124,5 @@ function firstItemBytes(bytes: Buffer): number {
 function checkMarkBytes(bytes: number, place: string): void {
   if (bytes <= limits.exportMarkBytesMax) return;
   const message = `${place} is not as log export writes it: it has more than ${limits.exportMarkBytesMax} bytes`;
-  throw new ProglogError("INVALID_ARGUMENT", message);
+  throw invalid(message);
 }

@@ -3,16 +3,16 @@ import {
   checkNotInternal,
   DEFAULT_TOPIC,
   hasAppendTimes,
-  ProglogError,
+  invalid,
+  type ProglogError,
   settingsOfCopy,
   unknownTopic,
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
 import type { PartitionsChoice } from "../client-options.ts";
 import * as limits from "../limits.ts";
-import { counted } from "../output/counted.ts";
-import { namesInWords } from "../output/names.ts";
 import { notice } from "../output/notice.ts";
+import { counted, namesInWords, partitionsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
 import {
   creatable,
@@ -20,7 +20,6 @@ import {
   noticeOfAppendTimes,
   noticeOfFirstPartition,
   noticeOfSettings,
-  partitionsInWords,
 } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
 import type { EndMark, Mark, PartitionMark } from "./export-marks.ts";
@@ -120,7 +119,7 @@ export class ImportRouter {
   async #beginPlain(): Promise<void> {
     const { topic = DEFAULT_TOPIC, partition } = this.#choice;
     if (partition === ALL_PARTITIONS) {
-      throw refused(
+      throw invalid(
         "the input is not the export of a whole topic: name one --partition, or distribute the records by their keys with proglog produce --partition all --format json",
       );
     }
@@ -140,7 +139,7 @@ export class ImportRouter {
   #addTopic(topic: TopicShape): void {
     const { partition } = this.#choice;
     if (typeof partition === "number") {
-      throw refused(
+      throw invalid(
         `the input has the whole topic ${topic.name}, which cannot go into one partition: leave out --partition ${partition}`,
       );
     }
@@ -160,7 +159,7 @@ export class ImportRouter {
     if (topic === undefined || this.#topics.size === 1) return [...this.#topics.values()];
     const selected = this.#topics.get(topic);
     if (selected !== undefined) return [selected];
-    throw refused(`in the input, ${unknownTopic(topic, this.#topics.keys()).message}`);
+    throw invalid(`in the input, ${unknownTopic(topic, this.#topics.keys()).message}`);
   }
 
   async #prepare(): Promise<void> {
@@ -225,15 +224,11 @@ export class ImportRouter {
 function otherCount({ name, partitions }: TopicShape, exported: number): ProglogError {
   const canGrow = partitions < exported && name !== DEFAULT_TOPIC;
   const grow = canGrow ? `run proglog topic set ${name} --partitions ${exported}, or ` : "";
-  return refused(
+  return invalid(
     `the topic ${name} has ${counted(partitions, "partition")}, but its export has ${exported}: ${grow}import into a new topic`,
   );
 }
 
-function refused(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message);
-}
-
 function malformed(reason: string): ProglogError {
-  return refused(`the input is not one complete export: ${reason}`);
+  return invalid(`the input is not one complete export: ${reason}`);
 }

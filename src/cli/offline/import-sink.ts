@@ -1,7 +1,7 @@
 /** Where `log import` appends: in the directory of a stopped server, or through a running cluster. */
 import { startReplica } from "../../agent/index.ts";
 import type { DataLog } from "../../agent/index.ts";
-import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, ProglogError } from "../../base/index.ts";
+import { assert, BatchBuilder, DEFAULT_TOPIC, membersOf, misconfigured } from "../../base/index.ts";
 import type { RecordInput, TopicPartition, TopicSettings } from "../../base/index.ts";
 import type { Client, Producer } from "../../client/index.ts";
 import { currentTopicIfAny, endOf, findTopic, shapeOf } from "../topic-shape.ts";
@@ -181,12 +181,11 @@ function refuseShared({ directory, log }: DataLog, dataDir: string): void {
   );
   if (clusterId === "") {
     const text = `the server of ${dataDir} has not joined a cluster yet: start it, and import to --address`;
-    throw new ProglogError("CONFIGURATION", text);
+    throw misconfigured(text);
   }
   if (others.length === 0) return;
   const names = others.map(({ name }) => name).toSorted();
-  throw new ProglogError(
-    "CONFIGURATION",
+  throw misconfigured(
     `the log in ${dataDir} is shared with ${names.join(", ")}: import to --address of one of the servers`,
   );
 }

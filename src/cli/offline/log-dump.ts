@@ -22,10 +22,9 @@ import type { Entry, Log, PartitionId, TopicChange, TopicPart } from "../../log/
 import { EXIT } from "../exit-codes.ts";
 import { inSnakeCase, jsonOf } from "../output/output.ts";
 import type { Output } from "../output/output.ts";
-import { writeRecord } from "../output/record-output.ts";
+import { writeRecord } from "../output/record-printer.ts";
 import type { Context } from "../run.ts";
-import { openOffline } from "./data-directory.ts";
-import { readableEntries } from "./log-entries.ts";
+import { openOffline, readableEntries } from "./data-directory.ts";
 
 export interface DumpOptions {
   readonly records?: boolean;
@@ -144,19 +143,13 @@ class EntryLines {
     if (type === ENTRY_TYPE.compaction) return this.#compaction(entry);
     if (type !== ENTRY_TYPE.removal) return {};
     const { removals, erasures } = decodeRemovals(payload);
+    const removed = removals.map(({ offset, removedBytes, ...id }) => {
+      return { ...this.#nameOf(id), lowestOffset: offset, removedBytes };
+    });
+    const erased = erasures.map(({ from, to, ...id }) => ({ ...this.#nameOf(id), from, to }));
     return {
-      ...(removals.length > 0 && {
-        removals: removals.map((removal) => {
-          const { offset: lowestOffset, removedBytes } = removal;
-          return { ...this.#nameOf(removal), lowestOffset, removedBytes };
-        }),
-      }),
-      ...(erasures.length > 0 && {
-        erasures: erasures.map((erasure) => {
-          const { from, to } = erasure;
-          return { ...this.#nameOf(erasure), from, to };
-        }),
-      }),
+      ...(removed.length > 0 && { removals: removed }),
+      ...(erased.length > 0 && { erasures: erased }),
     };
   }
 

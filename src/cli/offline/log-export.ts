@@ -1,12 +1,12 @@
-import { ALL_PARTITIONS, DEFAULT_TOPIC, isInternalTopic, ProglogError } from "../../base/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, isInternalTopic, misconfigured } from "../../base/index.ts";
 import type { Position } from "../../client/index.ts";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { EXIT } from "../exit-codes.ts";
-import { counted } from "../output/counted.ts";
 import { notice } from "../output/notice.ts";
+import { counted, partitionsInWords } from "../output/words.ts";
 import type { Context } from "../run.ts";
-import { DEFAULT_SHAPE, noticeOfDefault, partitionsInWords } from "../topic-shape.ts";
+import { DEFAULT_SHAPE, noticeOfDefault } from "../topic-shape.ts";
 import type { TopicShape } from "../topic-shape.ts";
 import { openOffline } from "./data-directory.ts";
 import type { Mark } from "./export-marks.ts";
@@ -49,10 +49,10 @@ async function openSource(
   }
   if (directory !== undefined || address === undefined) {
     const text = "the source of the export is not unique: give a data directory or --address";
-    throw new ProglogError("CONFIGURATION", text);
+    throw misconfigured(text);
   }
   if (format === "batches") {
-    throw new ProglogError("CONFIGURATION", "--format batches needs a data directory");
+    throw misconfigured("--format batches needs a data directory");
   }
   return new ClusterSource(context, connectTo(context, address, options));
 }

@@ -1,10 +1,10 @@
 import { createReadStream } from "node:fs";
 import { addAbortSignal } from "node:stream";
-import { DEFAULT_TOPIC, ProglogError, unknownPartition } from "../../base/index.ts";
+import { DEFAULT_TOPIC, misconfigured, unknownPartition } from "../../base/index.ts";
 import { connectTo } from "../client-options.ts";
 import type { ClientOptions, PartitionsChoice } from "../client-options.ts";
 import { oversizedBatch } from "../copied-record.ts";
-import { counted } from "../output/counted.ts";
+import { counted } from "../output/words.ts";
 import type { Context } from "../run.ts";
 import { typedPath } from "../user-input.ts";
 import { openOffline } from "./data-directory.ts";
@@ -26,11 +26,10 @@ export async function importLog(
   context: Context,
   file: string | undefined,
   options: ImportOptions,
-): Promise<undefined> {
+): Promise<void> {
   const { dataDir, address, topic = DEFAULT_TOPIC, partition } = options;
   if ((dataDir === undefined) === (address === undefined)) {
-    throw new ProglogError(
-      "CONFIGURATION",
+    throw misconfigured(
       "the target of the import is missing or not unique: set either --data-dir of a stopped server, or --address of a running one",
     );
   }
@@ -53,7 +52,6 @@ export async function importLog(
     await using sink = await DirectorySink.open(data, dataDir);
     await sendAll(context, items, sink, options);
   }
-  return undefined;
 }
 
 /** Sends all records. Prints how many were appended even after an error, so that they are not imported twice. */

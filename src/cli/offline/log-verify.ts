@@ -1,9 +1,8 @@
 import type { Log } from "../../log/index.ts";
 import { EXIT } from "../exit-codes.ts";
-import { counted } from "../output/counted.ts";
+import { counted } from "../output/words.ts";
 import type { Context } from "../run.ts";
-import { openOffline } from "./data-directory.ts";
-import { findTopicGaps, findUnreadable } from "./log-entries.ts";
+import { findTopicGaps, findUnreadable, openOffline } from "./data-directory.ts";
 
 /**
  * Reads the whole log, and prints each damaged range with its file, bytes and lost offsets, and the missing offsets of
@@ -68,18 +67,8 @@ export async function verify(context: Context, directory: string): Promise<numbe
   return isWhole ? EXIT.done : EXIT.failed;
 }
 
-interface Content {
-  readonly entries: number;
-  /** Of two logs, that with the higher last term is newer; with equal terms, that with the higher last index. */
-  readonly lastTerm: number;
-  readonly lastIndex: number;
-  readonly topics: number;
-  readonly partitions: number;
-  readonly records: number;
-}
-
 /** The figures of all topics, `default` included. */
-function contentOf(log: Log): Content {
+function contentOf(log: Log) {
   const { firstIndex, lastIndex, lastTerm, topics } = log;
   let records = log.syncedOffset - log.lowestOffset;
   for (const { partitions } of topics.all) {
@@ -91,6 +80,7 @@ function contentOf(log: Log): Content {
   }
   return {
     entries: lastIndex + 1 - firstIndex,
+    // Of two logs, that with the higher last term is newer; with equal terms, that with the higher last index.
     lastTerm,
     lastIndex,
     topics: topics.size + 1,

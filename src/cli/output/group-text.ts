@@ -1,9 +1,8 @@
 /** A consumer group as text: its state, what is wrong with it, and the commands that help. */
 import { printable, printableLines } from "../../base/index.ts";
 import type { GroupDetails, GroupLane, GroupTopic } from "../../base/index.ts";
-import { counted } from "./counted.ts";
-import { namesInWords } from "./names.ts";
 import { table } from "./table.ts";
+import { counted, namesInWords } from "./words.ts";
 
 const MEMBER_HEADINGS = ["member", "client id", "host"];
 const PARTITION_HEADINGS = ["topic", "partition", "committed", "end", "lag"];

@@ -1,8 +1,14 @@
 /** Topics as `topic list` and `topic describe` print them. */
-import { compactionOf, recordsIn, retentionOf, storedSettings } from "../../base/index.ts";
+import {
+  compactionOf,
+  deferredUntilOf,
+  recordsIn,
+  retentionOf,
+  storedSettings,
+} from "../../base/index.ts";
 import type { PartitionCompaction, TopicInfo } from "../../base/index.ts";
-import { counted } from "./counted.ts";
 import { table } from "./table.ts";
+import { counted } from "./words.ts";
 
 export const TOPIC_HEADINGS: readonly string[] = [
   "topic",
@@ -45,10 +51,13 @@ function retentionInWords(topic: TopicInfo): string {
   return [age, size, forEver, STATES[state]].filter((part) => part !== "").join(", ");
 }
 
-/** Why a topic with the policy `compact` has no rounds, and what to do; undefined for all others. */
+/** Why a topic with the policy `compact` has no rounds or late ones, and what to do; undefined for all others. */
 function compactionProblem(topic: TopicInfo): string | undefined {
   const compaction = compactionOf(storedSettings(topic));
   if (compaction.state === "invalid") return `compaction is stopped: ${compaction.problem}`;
+  const untilMs = deferredUntilOf(topic);
+  if (untilMs !== undefined)
+    return `compaction is behind max.compaction.lag.ms until ${new Date(untilMs).toISOString()}, because rounds copy much more than clients append: the servers' --compaction-extra-bytes-per-hour allows more`;
   if (compaction.state !== "disabled") return undefined;
   return `compaction is not enabled: proglog topic set ${topic.name} --compact starts it`;
 }

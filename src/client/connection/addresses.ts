@@ -1,5 +1,5 @@
 import { isIP } from "node:net";
-import { formatAddress, ProglogError } from "../../base/index.ts";
+import { formatAddress, invalid } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
 /** A server's address. */
@@ -37,8 +37,7 @@ export function targetOf(address: string): {
 /** JavaScript programs may pass an environment variable that is not set. */
 function checkAddress(address: unknown): void {
   if (typeof address === "string") return;
-  throw new ProglogError(
-    "INVALID_ARGUMENT",
+  throw invalid(
     `the address must be a string such as "127.0.0.1:8400", not ${String(address)}: ` +
       "if it comes from an environment variable, check that the variable is set",
   );
@@ -54,14 +53,12 @@ export function parseSeeds(address: string): HostPort[] {
   for (const part of list.split(",")) {
     const seed = parseHostPort(part.trim());
     if (seed === undefined) {
-      const message = `"${part}" is not a server's host:port${remedy(part.trim())}`;
-      throw new ProglogError("INVALID_ARGUMENT", message);
+      throw invalid(`"${part}" is not a server's host:port${remedy(part.trim())}`);
     }
     seeds.set(formatHostPort(seed), seed);
   }
   if (seeds.size > limits.clientServersMax) {
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
+    throw invalid(
       `${seeds.size} addresses are too many: at most ${limits.clientServersMax} are allowed`,
     );
   }

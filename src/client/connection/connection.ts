@@ -8,15 +8,14 @@ import {
   credentials as grpcCredentials,
 } from "@grpc/grpc-js";
 import {
-  type ControlMethodName,
   fromServiceError,
   GRPC_STATUS,
   LOG_METHODS,
   type LogMethodName,
   METHODS,
 } from "../../api/index.ts";
-import { ProglogError } from "../../base/index.ts";
-import { abortError, onAbort } from "../abort.ts";
+import { abortError, onAbort, ProglogError } from "../../base/index.ts";
+import type { ControlMethodName } from "../../methods/index.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";
 import { targetOf } from "./addresses.ts";

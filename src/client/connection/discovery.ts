@@ -1,5 +1,6 @@
 import type { ServerListings } from "../../api/index.ts";
 import * as limits from "../limits.ts";
+import { backoffMs } from "../../base/index.ts";
 import type { ServerConnection } from "./server-connection.ts";
 import { queryServers } from "./server-query.ts";
 
@@ -102,11 +103,7 @@ export class Discovery {
     const isSettled = this.#host.hasLeader() && !this.#isDoubted;
     this.#failedRounds = isSettled ? 0 : this.#failedRounds + 1;
     if (isSettled) return this.#host.intervalMs();
-    const { serversRetryMsMin, serversRetryMsMax } = limits;
-    return Math.min(
-      serversRetryMsMax,
-      serversRetryMsMin * 2 ** Math.min(this.#failedRounds - 1, 10),
-    );
+    return backoffMs(this.#failedRounds, limits.serversRetryMsMin, limits.serversRetryMsMax);
   }
 
   /**

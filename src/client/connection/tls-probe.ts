@@ -1,5 +1,6 @@
 import { connect } from "node:tls";
 import * as limits from "../limits.ts";
+import { onAbort } from "../../base/index.ts";
 import type { HostPort } from "./addresses.ts";
 
 /**
@@ -7,23 +8,23 @@ import type { HostPort } from "./addresses.ts";
  * handshake and sends no data, so the certificate is not verified. Never rejects.
  */
 export function requiresTls({ host, port }: HostPort, signal: AbortSignal): Promise<boolean> {
+  if (signal.aborted) return Promise.resolve(false);
   return new Promise((resolve) => {
     const socket = connect({ host, port, rejectUnauthorized: false, ALPNProtocols: ["h2"] });
     const end = (answer: boolean): void => {
       clearTimeout(timer);
-      signal.removeEventListener("abort", stop);
+      release();
       socket.destroy();
       resolve(answer);
     };
     const stop = (): void => end(false);
     const timer = setTimeout(stop, limits.tlsProbeTimeoutMs);
-    signal.addEventListener("abort", stop);
+    const release = onAbort(signal, stop);
     socket.once("secureConnect", () => end(true));
     // A TLS alert also shows that the server uses TLS.
     socket.on("error", ({ code = "" }: NodeJS.ErrnoException) =>
       end(/^ERR_SSL_.*ALERT/.test(code)),
     );
     socket.once("close", stop);
-    if (signal.aborted) stop();
   });
 }

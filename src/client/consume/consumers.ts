@@ -1,19 +1,21 @@
 import { context, ROOT_CONTEXT } from "@opentelemetry/api";
 import { decodeWorkResponse, encodeWorkRequest, type RequestedTarget } from "../../api/index.ts";
 import {
-  checkWholeTopic,
-  type Consumer,
-  type ConsumerOptions,
   DEFAULT_TOPIC,
-  GroupConsumer,
   keepAlive,
-  type RunningConsumer,
   systemClock,
   systemRandom,
-  type WorkerPorts,
   type WorkRequest,
   type WorkResponse,
 } from "../../base/index.ts";
+import {
+  checkWholeTopic,
+  type Consumer,
+  type ConsumerOptions,
+  GroupConsumer,
+  type RunningConsumer,
+  type WorkerPorts,
+} from "../../client-core/index.ts";
 import { inBytes } from "../arguments.ts";
 import { type Connection, decodeAnswer } from "../connection/connection.ts";
 import * as limits from "../limits.ts";

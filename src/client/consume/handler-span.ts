@@ -8,7 +8,8 @@ import {
   type TextMapSetter,
   trace,
 } from "@opentelemetry/api";
-import type { Delivery, HandlerSpan, RecordHeader } from "../../base/index.ts";
+import type { RecordHeader } from "../../base/index.ts";
+import type { Delivery, HandlerSpan } from "../../client-core/index.ts";
 
 const getter: TextMapGetter<readonly RecordHeader[]> = {
   keys: (headers) => headers.map(({ key }) => key),

@@ -24,8 +24,9 @@ import {
   type TopicPartition,
   withFields,
 } from "../../base/index.ts";
+import type { OwnEnd } from "../../client-core/index.ts";
 import { checkOffset, checkRecords } from "../arguments.ts";
-import type { Calls, OwnEnd } from "../calls.ts";
+import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { OffsetsOptions, ReadOptions, RecordsOptions } from "../options.ts";
 import { warn } from "../warnings.ts";

@@ -1,13 +1,14 @@
 import {
+  abortError,
   checkBatchChecksum,
   isCompressed,
+  onAbort,
   readBatchHeader,
   readError,
   RecordCursor,
   type TopicPartition,
 } from "../../base/index.ts";
 import { inflateBatch } from "../../compression/index.ts";
-import { abortError, onAbort } from "../abort.ts";
 import type { RecordsOptions } from "../options.ts";
 import { PARTITION_RECORDS, type ReadRecord, type RecordMakers } from "./read-record.ts";
 

@@ -2,13 +2,13 @@ import { decodeSearchResponse, encodeSearchRequest } from "../../api/index.ts";
 import {
   ALL_PARTITIONS,
   DEFAULT_TOPIC,
+  pause,
   readable,
   reading,
-  searchPages,
   withFields,
 } from "../../base/index.ts";
 import type { FoundFacts, SearchOptions, SearchPage, SearchRequest } from "../../base/index.ts";
-import { unlessAborted } from "../abort.ts";
+import { searchPages } from "../../client-core/index.ts";
 import type { Calls } from "../calls.ts";
 import * as limits from "../limits.ts";
 import { retrying } from "../retry.ts";
@@ -53,13 +53,4 @@ export function search(
     return withFields(rest, { records, ...(heldBack.length > 0 && { heldBack }) });
   };
   return searchPages({ ask, warn, pause: (ms) => pause(ms, signal) }, target, options);
-}
-
-async function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
-  let timer: ReturnType<typeof setTimeout> | undefined;
-  try {
-    await unlessAborted(new Promise((resolve) => (timer = setTimeout(resolve, ms))), signal);
-  } finally {
-    clearTimeout(timer);
-  }
 }

@@ -1,15 +1,14 @@
 import type { RequestedTarget } from "../../api/index.ts";
+import { DEFAULT_TOPIC, systemClock } from "../../base/index.ts";
 import {
   checkTablePartition,
-  DEFAULT_TOPIC,
   openTable,
-  systemClock,
   type Table,
   type TableOptions,
   type TableSource,
   type TopicEnds,
   topicEndsOf,
-} from "../../base/index.ts";
+} from "../../client-core/index.ts";
 import type { Calls } from "../calls.ts";
 import { describeTopic } from "../topics/administration.ts";
 import { warn } from "../warnings.ts";

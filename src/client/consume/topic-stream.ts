@@ -2,15 +2,15 @@ import type { Calls } from "../calls.ts";
 import type { TopicRecordsOptions } from "../options.ts";
 import { TOPIC_RECORDS } from "./read-record.ts";
 import { RecordStream } from "./record-stream.ts";
-import { TopicReader } from "./topic-reader.ts";
+import { WholeTopicReader } from "./whole-topic-reader.ts";
 
 /** The records of all partitions of a topic. */
 export class TopicStream extends RecordStream {
-  readonly #reader: TopicReader;
+  readonly #reader: WholeTopicReader;
 
   /** @private Made by `WholeTopic.records`. */
   constructor(calls: Calls, topic: string, options: TopicRecordsOptions, topicEpoch?: number) {
-    const reader = new TopicReader(calls, topic, options, topicEpoch);
+    const reader = new WholeTopicReader(calls, topic, options, topicEpoch);
     super((signal) => reader.messages(signal), options, TOPIC_RECORDS, options.limit);
     this.#reader = reader;
   }

@@ -1,5 +1,4 @@
-import { ProglogError } from "../../base/index.ts";
-import { onAbort } from "../abort.ts";
+import { onAbort, ProglogError } from "../../base/index.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 

@@ -17,7 +17,7 @@ import {
 import * as limits from "../limits.ts";
 import type { Compressor } from "./compressor.ts";
 import { Builders } from "./batch-builders.ts";
-import { Lane, PendingBatch, Sent, withOutcome } from "./pending-batch.ts";
+import { Destination, PendingBatch, Sent, withOutcome } from "./pending-batch.ts";
 
 const SEQUENCES = 2 ** 31;
 
@@ -63,15 +63,15 @@ interface Moving {
  */
 export class BatchQueue {
   readonly #options: BatchQueueOptions;
-  readonly #own: Lane;
+  readonly #own: Destination;
   /** The partitions that this producer has written to, by number and topic. Most have the number 0. */
-  readonly #lanes: (Map<string, Lane> | undefined)[] = [];
+  readonly #destinations: (Map<string, Destination> | undefined)[] = [];
   /** Their number, without its own. */
   #othersCount = 0;
-  /** The lanes of a whole topic, by partition. Empty while their number is unknown. */
-  #partitions: Lane[] = [];
+  /** The destinations of a whole topic, by partition. Empty while their number is unknown. */
+  #partitions: Destination[] = [];
   /** Until then, its open batch has all records, and `#unplacedTargets` has their targets. */
-  #unplaced: Lane | undefined;
+  #unplaced: Destination | undefined;
   readonly #unplacedTargets: (RequestedTarget | undefined)[] = [];
   /** Records without a key fill one batch, then one of the next partition. */
   #keyless: PendingBatch | undefined;
@@ -85,7 +85,7 @@ export class BatchQueue {
   /** All batches sealed so far, in whole buffers. It is the clock by which open batches wait. */
   #turnover = 0;
   /** The partitions with an open batch, in the order in which the batches were opened. */
-  readonly #open = new Set<Lane>();
+  readonly #open = new Set<Destination>();
   #openBytes = 0;
   #openRecords = 0;
   readonly #recordsMax: number;
@@ -112,8 +112,8 @@ export class BatchQueue {
 
   constructor(options: BatchQueueOptions) {
     this.#options = options;
-    this.#own = new Lane(options.target, options.isWholeTopic);
-    if (options.isWholeTopic) this.#unplaced = new Lane(options.target, true);
+    this.#own = new Destination(options.target, options.isWholeTopic);
+    if (options.isWholeTopic) this.#unplaced = new Destination(options.target, true);
     this.#enter(this.#own);
     this.#builders = new Builders(options.batchBytesMax);
     const { producerBufferBytesMax, producerBufferRecordsMax } = limits;
@@ -137,10 +137,11 @@ export class BatchQueue {
   setPartitionsCount(count: number): void {
     if (count === this.#partitions.length) return;
     // A batch states one number for all its records.
-    for (const lane of this.#open) if (this.#isOfWholeTopic(lane)) this.#seal(lane);
+    for (const destination of this.#open)
+      if (this.#isOfWholeTopic(destination)) this.#seal(destination);
     const { log, create } = this.#options.target;
     this.#partitions = Array.from({ length: count }, (_, partition) =>
-      this.#laneOf({ log, partition, create }),
+      this.#destinationOf({ log, partition, create }),
     );
     this.#keyless = undefined;
     const unplaced = this.#unplaced;
@@ -176,11 +177,12 @@ export class BatchQueue {
       placed !== undefined && placed.count !== refused && openAttempts > 0;
     if (this.#sealed.slice(0, this.#sealed.length).some(mayBeAppended)) return false;
     if (this.#othersCount + count > limits.partitionsMax) return false;
-    for (const lane of this.#open) if (this.#isOfWholeTopic(lane)) this.#seal(lane);
+    for (const destination of this.#open)
+      if (this.#isOfWholeTopic(destination)) this.#seal(destination);
     const batches = this.#forget(this.#sealed.length);
     for (const batch of batches) if (batch.placed === undefined) this.#enqueue(batch);
-    for (const { placed, lane, sequence } of batches.toReversed()) {
-      if (placed !== undefined) lane.sequence = sequence;
+    for (const { placed, destination, sequence } of batches.toReversed()) {
+      if (placed !== undefined) destination.sequence = sequence;
     }
     this.setPartitionsCount(count);
     const moving = batches.flatMap((from) =>
@@ -190,7 +192,7 @@ export class BatchQueue {
             from,
             at,
             record,
-            target: from.chosen?.has(at) ? from.lane.target : undefined,
+            target: from.chosen?.has(at) ? from.destination.target : undefined,
             serial: from.serials?.[at] as number,
           })),
     );
@@ -198,8 +200,8 @@ export class BatchQueue {
     return true;
   }
 
-  #isOfWholeTopic(lane: Lane): boolean {
-    return this.#partitions.length > 0 && lane.target.log === this.#options.target.log;
+  #isOfWholeTopic(destination: Destination): boolean {
+    return this.#partitions.length > 0 && destination.target.log === this.#options.target.log;
   }
 
   /** Places all records of some batches, whose acknowledgements then follow them. */
@@ -274,55 +276,56 @@ export class BatchQueue {
     target: RequestedTarget | undefined,
     nowMs: number,
   ): Sent | undefined {
-    const lane = target === undefined ? this.#laneOfKey(record.key) : this.#laneOf(target);
-    if (target?.create === true && lane.target.create !== true) {
-      lane.target = Object.assign({}, lane.target, { create: true });
+    const destination =
+      target === undefined ? this.#destinationOfKey(record.key) : this.#destinationOf(target);
+    if (target?.create === true && destination.target.create !== true) {
+      destination.target = Object.assign({}, destination.target, { create: true });
     }
-    if (!this.#add(lane, record, nowMs)) {
+    if (!this.#add(destination, record, nowMs)) {
       if (!this.isStamping) return undefined;
-      assert(lane.open !== undefined, "an empty batch takes any legal record");
-      this.#seal(lane);
+      assert(destination.open !== undefined, "an empty batch takes any legal record");
+      this.#seal(destination);
       return this.#place(record, target, nowMs);
     }
-    const sent = this.#lastIn(lane);
+    const sent = this.#lastIn(destination);
     const named = target ?? this.#options.target;
-    const batch = lane.open as PendingBatch;
+    const batch = destination.open as PendingBatch;
     if (named.partition === undefined && !batch.hasUnnamed) {
       batch.hasUnnamed = true;
       this.#options.unnamed(named);
     }
     if (target === undefined && (record.key ?? null) === null) this.#keyless = batch;
-    if (this.#isOfWholeTopic(lane)) {
+    if (this.#isOfWholeTopic(destination)) {
       const length = (batch.serials ??= []).push(this.#placedCount++);
       if (target !== undefined) (batch.chosen ??= new Set()).add(length - 1);
     }
     return sent;
   }
 
-  #laneOfKey(key: Uint8Array | null | undefined): Lane {
+  #destinationOfKey(key: Uint8Array | null | undefined): Destination {
     const partitions = this.#partitions;
     if (partitions.length <= 1) return this.#own;
     if (key !== undefined && key !== null) {
-      return partitions[partitionOfKey(key, partitions.length)] as Lane;
+      return partitions[partitionOfKey(key, partitions.length)] as Destination;
     }
     const batch = this.#keyless;
-    if (batch !== undefined && batch.lane.open === batch) return batch.lane;
+    if (batch !== undefined && batch.destination.open === batch) return batch.destination;
     this.#keylessTurn = (this.#keylessTurn + 1) % partitions.length;
-    return partitions[this.#keylessTurn] as Lane;
+    return partitions[this.#keylessTurn] as Destination;
   }
 
   /** The record that was just added. */
-  #lastIn(lane: Lane): Sent {
-    if (lane.open === undefined) {
-      lane.open = new PendingBatch(lane, this.#turnover);
-      this.#open.add(lane);
+  #lastIn(destination: Destination): Sent {
+    if (destination.open === undefined) {
+      destination.open = new PendingBatch(destination, this.#turnover);
+      this.#open.add(destination);
     }
-    return new Sent(lane.open, (lane.builder as BatchBuilder).count - 1);
+    return new Sent(destination.open, (destination.builder as BatchBuilder).count - 1);
   }
 
-  #add(lane: Lane, record: RecordInput, nowMs: number): boolean {
-    lane.builder ??= this.#builders.take();
-    const { builder } = lane;
+  #add(destination: Destination, record: RecordInput, nowMs: number): boolean {
+    destination.builder ??= this.#builders.take();
+    const { builder } = destination;
     const sizeBefore = builder.count === 0 ? 0 : builder.size;
     if (!builder.add(record, nowMs)) return false;
     this.#openBytes += builder.size - sizeBefore;
@@ -335,22 +338,25 @@ export class BatchQueue {
     return true;
   }
 
-  #laneOf(target: RequestedTarget): Lane {
-    let lane = this.#lanes[target.partition ?? 0]?.get(target.log || DEFAULT_TOPIC);
-    if (lane !== undefined) return lane;
+  #destinationOf(target: RequestedTarget): Destination {
+    let destination = this.#destinations[target.partition ?? 0]?.get(target.log || DEFAULT_TOPIC);
+    if (destination !== undefined) return destination;
     if (this.#othersCount >= limits.partitionsMax) {
       const message = `a producer can write to ${limits.partitionsMax} partitions: open another producer`;
       throw new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
     }
-    lane = new Lane(target, this.#options.isWholeTopic);
+    destination = new Destination(target, this.#options.isWholeTopic);
     this.#othersCount += 1;
-    this.#enter(lane);
-    return lane;
+    this.#enter(destination);
+    return destination;
   }
 
-  #enter(lane: Lane): void {
-    const { log, partition = 0 } = lane.target;
-    (this.#lanes[partition] ??= new Map<string, Lane>()).set(log || DEFAULT_TOPIC, lane);
+  #enter(destination: Destination): void {
+    const { log, partition = 0 } = destination.target;
+    (this.#destinations[partition] ??= new Map<string, Destination>()).set(
+      log || DEFAULT_TOPIC,
+      destination,
+    );
   }
 
   /**
@@ -360,10 +366,10 @@ export class BatchQueue {
   take(isDue: boolean): Outgoing | undefined {
     if (isDue) this.#sealDue();
     const batch = this.#sealed.at(this.#sentCount);
-    if (batch?.message === undefined || batch.lane.sentCount >= limits.producerBatchesMax)
+    if (batch?.message === undefined || batch.destination.sentCount >= limits.producerBatchesMax)
       return undefined;
     this.#sentCount += 1;
-    batch.lane.sentCount += 1;
+    batch.destination.sentCount += 1;
     batch.openAttempts += 1;
     return batch as Outgoing;
   }
@@ -375,12 +381,12 @@ export class BatchQueue {
    */
   #sealDue(): void {
     const areAllSent = this.#sentCount === this.#sealed.length;
-    for (const lane of this.#open) {
+    for (const destination of this.#open) {
       const share = this.#shareOf(this.#sealedBytes, this.#sealedRecords);
       const isWanted = areAllSent && (this.#open.size === 1 || share < limits.producerSealedShare);
-      const waited = this.#turnover - (lane.open as PendingBatch).openedAt;
+      const waited = this.#turnover - (destination.open as PendingBatch).openedAt;
       if (!isWanted && waited < limits.producerTurnoversMax) return;
-      this.#seal(lane);
+      this.#seal(destination);
     }
   }
 
@@ -401,7 +407,7 @@ export class BatchQueue {
     this.#forget(1);
     batch.settle({ answer });
     this.#reuse(batch);
-    return batch.lane.target;
+    return batch.destination.target;
   }
 
   #reuse({ message, isSentAgain }: PendingBatch): void {
@@ -417,7 +423,7 @@ export class BatchQueue {
     this.#closeAttempts(error);
     for (const batch of this.#sealed.slice(0, this.#sentCount)) {
       batch.isSentAgain = true;
-      batch.lane.sentCount = 0;
+      batch.destination.sentCount = 0;
     }
     this.#sentCount = 0;
   }
@@ -434,10 +440,10 @@ export class BatchQueue {
   failAll(error: ProglogError): boolean {
     this.#closeAttempts(error);
     const batches = this.#forget(this.#sealed.length);
-    for (const lane of this.#open) {
-      if (lane.open !== undefined) batches.push(lane.open);
-      lane.open = undefined;
-      lane.builder = undefined;
+    for (const destination of this.#open) {
+      if (destination.open !== undefined) batches.push(destination.open);
+      destination.open = undefined;
+      destination.builder = undefined;
     }
     this.#open.clear();
     this.#openBytes = 0;
@@ -470,29 +476,32 @@ export class BatchQueue {
 
   #forget(count: number): PendingBatch[] {
     const batches = this.#sealed.slice(0, count);
-    for (const [at, { bufferBytes, recordCount, lane }] of batches.entries()) {
+    for (const [at, { bufferBytes, recordCount, destination }] of batches.entries()) {
       this.#sealed.shift();
       this.#sealedBytes -= bufferBytes;
       this.#sealedRecords -= recordCount;
-      if (at < this.#sentCount) lane.sentCount -= 1;
+      if (at < this.#sentCount) destination.sentCount -= 1;
     }
     this.#sentCount = Math.max(0, this.#sentCount - count);
     return batches;
   }
 
-  #seal(lane: Lane): void {
-    const { open: batch, builder } = lane;
+  #seal(destination: Destination): void {
+    const { open: batch, builder } = destination;
     if (batch === undefined || builder === undefined || !this.isStamping) return;
     batch.recordCount = builder.count;
     const { size } = builder;
-    const { expectedOffset } = lane;
-    const count = this.#isOfWholeTopic(lane) ? this.#partitions.length : undefined;
+    const { expectedOffset } = destination;
+    const count = this.#isOfWholeTopic(destination) ? this.#partitions.length : undefined;
     const target =
-      count === undefined ? lane.target : withFields(lane.target, { partitionCount: count });
-    batch.sequence = lane.sequence;
+      count === undefined
+        ? destination.target
+        : withFields(destination.target, { partitionCount: count });
+    batch.sequence = destination.sequence;
     const head = encodeProduceBatchHead(target, size, expectedOffset);
-    if (expectedOffset !== undefined) lane.expectedOffset = expectedOffset + batch.recordCount;
-    const stamp = this.#nextStamp(lane, batch.recordCount);
+    if (expectedOffset !== undefined)
+      destination.expectedOffset = expectedOffset + batch.recordCount;
+    const stamp = this.#nextStamp(destination, batch.recordCount);
     const { compressor, compressed } = this.#options;
     batch.bufferBytes = head.length + size;
     if (compressor === undefined) {
@@ -515,11 +524,11 @@ export class BatchQueue {
     }
     this.#enqueue(batch);
     this.#turnover += this.#shareOf(batch.bufferBytes, batch.recordCount);
-    this.#open.delete(lane);
+    this.#open.delete(destination);
     this.#openBytes -= size;
     this.#openRecords -= batch.recordCount;
-    lane.open = undefined;
-    lane.builder = undefined;
+    destination.open = undefined;
+    destination.builder = undefined;
     this.#builders.release(builder);
     this.#step();
   }
@@ -543,10 +552,10 @@ export class BatchQueue {
     return spare.subarray(0, bytes);
   }
 
-  #nextStamp(lane: Lane, recordCount: number): ProducerStamp | undefined {
+  #nextStamp(destination: Destination, recordCount: number): ProducerStamp | undefined {
     if (typeof this.#stamping === "string") return undefined;
-    const { sequence } = lane;
-    lane.sequence = (sequence + recordCount) % SEQUENCES;
+    const { sequence } = destination;
+    destination.sequence = (sequence + recordCount) % SEQUENCES;
     return { id: this.#stamping.id, epoch: this.#stamping.epoch, sequence };
   }
 }

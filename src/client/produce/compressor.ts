@@ -1,6 +1,5 @@
-import { DEFAULT_TOPIC, ProglogError, Semaphore } from "../../base/index.ts";
+import { DEFAULT_TOPIC, invalid, ProglogError, Semaphore } from "../../base/index.ts";
 import { compressBatch, type EncodedCodec } from "../../compression/index.ts";
-import { invalid } from "../arguments.ts";
 import * as limits from "../limits.ts";
 
 export type Compression = "none" | EncodedCodec;

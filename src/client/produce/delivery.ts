@@ -7,8 +7,7 @@ import {
   encodeSeveral,
   type RequestedTarget,
 } from "../../api/index.ts";
-import { type ProducerIdentity, ProglogError } from "../../base/index.ts";
-import { unlessAborted } from "../abort.ts";
+import { backoffMs, type ProducerIdentity, ProglogError, unlessAborted } from "../../base/index.ts";
 import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { Backoff, type RetryPolicy } from "../retry.ts";
@@ -325,10 +324,7 @@ export class Delivery {
   #patienceMs(): number {
     const { timeoutMs, idempotent } = this.#options;
     if (!idempotent) return timeoutMs;
-    return Math.min(
-      timeoutMs,
-      limits.producerStallMsMin * 2 ** Math.min(this.#backoff.failures, 10),
-    );
+    return backoffMs(this.#backoff.failures + 1, limits.producerStallMsMin, timeoutMs);
   }
 
   /**

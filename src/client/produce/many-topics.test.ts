@@ -74,8 +74,8 @@ test("the batches of many topics grow beyond their share of the buffer", () => {
 
 test("the record of a rare topic is sent although a busy one keeps the buffer full", () => {
   let bytes = 0;
-  for (const { lane, bufferBytes } of saturated((n) => (n === 0 ? "rare" : "busy"))) {
-    if (lane.target.log === "rare") break;
+  for (const { destination, bufferBytes } of saturated((n) => (n === 0 ? "rare" : "busy"))) {
+    if (destination.target.log === "rare") break;
     bytes += bufferBytes;
     assert.ok(bytes < (limits.producerTurnoversMax + 0.5) * BUFFER_BYTES);
   }

@@ -19,7 +19,7 @@ export interface TopicAck extends Ack {
 }
 
 /** The records of a producer for one partition. */
-export class Lane {
+export class Destination {
   target: RequestedTarget;
   /** The batch that takes records. */
   open: PendingBatch | undefined;
@@ -50,7 +50,7 @@ type Outcome = { readonly answer: Answer } | { readonly error: ProglogError };
  * created only on request, so that failures of other batches do not become unhandled rejections.
  */
 export class PendingBatch {
-  readonly lane: Lane;
+  readonly destination: Destination;
   /** The encoded request, set when the batch is sealed and compressed. Retries send the same bytes. */
   message: Buffer | undefined;
   /** Its share of the producer's buffer: the size of the request without compression. */
@@ -76,9 +76,9 @@ export class PendingBatch {
   #promise: Promise<Answer> | undefined;
   #settle: ((outcome: Outcome) => void) | undefined;
 
-  constructor(lane: Lane, openedAt: number) {
+  constructor(destination: Destination, openedAt: number) {
     this.openedAt = openedAt;
-    this.lane = lane;
+    this.destination = destination;
   }
 
   get isSettled(): boolean {
@@ -149,7 +149,7 @@ export class Sent<A extends Ack = Ack> {
     if (Array.isArray(answer)) return (answer[this.#index] as Sent).ack;
     const { baseOffset, term, duplicate } = answer;
     const offset = baseOffset + this.#index;
-    const { hasTopicAcks, target } = this.#batch.lane;
+    const { hasTopicAcks, target } = this.#batch.destination;
     if (!hasTopicAcks) return { offset, term, duplicate };
     return { partition: target.partition ?? 0, offset, term, duplicate };
   }

@@ -10,13 +10,14 @@ import {
   BatchBuilder,
   decodeBatch,
   DEFAULT_TOPIC,
+  invalid,
   partitionOfKey,
   type ProducerRecord,
   ProglogError,
   type RecordInput,
   withFields,
 } from "../../base/index.ts";
-import { checkOffset, checkTarget, inBytes, invalid } from "../arguments.ts";
+import { checkOffset, checkTarget, inBytes } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import { notSent } from "../not-sent.ts";

@@ -8,11 +8,11 @@ import {
 import {
   type AppendAnswer,
   type AppendOutcome,
+  onAbort,
   PendingMap,
   ProglogError,
   type Semaphore,
 } from "../../base/index.ts";
-import { onAbort } from "../abort.ts";
 import { slotOf, timedOutInQueue } from "../call-limit.ts";
 import { type Connection, decodeAnswer, serverOf } from "../connection/connection.ts";
 import * as limits from "../limits.ts";

@@ -1,12 +1,16 @@
 import type { RequestedTarget } from "../../api/index.ts";
 import {
+  abortError,
   checkRecord,
+  invalid,
+  onAbort,
   type ProducerRecord,
   ProglogError,
   type RecordInput,
+  rejected,
+  unlessAborted,
 } from "../../base/index.ts";
-import { abortError, onAbort, unlessAborted } from "../abort.ts";
-import { checkTarget, inBytes, invalid } from "../arguments.ts";
+import { checkTarget, inBytes } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
@@ -119,8 +123,7 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
     const batchBytesMax = options.batchBytesMax ?? limits.producerBatchBytesMax;
     const bufferBytesMax = options.bufferBytesMax ?? limits.producerBufferBytesMax;
     if (!(batchBytesMax > 0 && batchBytesMax <= limits.batchBytesMax && bufferBytesMax > 0)) {
-      throw new ProglogError(
-        "INVALID_ARGUMENT",
+      throw invalid(
         `batchBytesMax must be from 1 to ${limits.batchBytesMax} and bufferBytesMax at least 1, not ${batchBytesMax} and ${bufferBytesMax}`,
       );
     }
@@ -219,10 +222,8 @@ export class Producer<A extends Ack = Ack> implements AsyncDisposable {
       );
     }
     if (!Number.isSafeInteger(offset) || offset < 0 || !this.#queue.isEmpty) {
-      throw new ProglogError(
-        "INVALID_ARGUMENT",
+      throw rejected(
         `expectOffset(${offset}) was rejected: the offset is invalid, or earlier records are not durable yet (call flush first)`,
-        { notAppended: true },
       );
     }
     this.#queue.expectOffset(offset);

@@ -8,14 +8,15 @@ import {
   type RequestedTarget,
 } from "../../api/index.ts";
 import {
+  checkSignal,
   DEFAULT_TOPIC,
   encodeBatch,
   partitionCountIn,
   placementsMax,
   ProglogError,
   type TopicInfo,
+  unlessAborted,
 } from "../../base/index.ts";
-import { checkSignal, unlessAborted } from "../abort.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { notSent } from "../not-sent.ts";

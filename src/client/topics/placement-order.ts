@@ -1,4 +1,4 @@
-import { abortError, onAbort } from "../abort.ts";
+import { abortError, onAbort } from "../../base/index.ts";
 import { notSent } from "../not-sent.ts";
 
 interface Waiting {

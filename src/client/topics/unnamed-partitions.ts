@@ -4,7 +4,7 @@ import {
   type ListTopicsRequest,
   type RequestedTopic,
 } from "../../api/index.ts";
-import { DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
+import { DEFAULT_TOPIC, foregroundClock, ProglogError, within } from "../../base/index.ts";
 import type { Connection } from "../connection/connection.ts";
 import * as limits from "../limits.ts";
 import { processWarnings } from "../warnings.ts";
@@ -65,14 +65,7 @@ export class UnnamedPartitions {
     clearTimeout(this.#pause);
     clearTimeout(this.#expiry);
     if (wasClosed || this.#waiting.size === 0) return undefined;
-    const running = (this.#running ??= this.#run());
-    return new Promise((resolve) => {
-      const timer = setTimeout(resolve, limits.unnamedCloseMs);
-      void running.then(() => {
-        clearTimeout(timer);
-        resolve();
-      });
-    });
+    return within(foregroundClock, limits.unnamedCloseMs, (this.#running ??= this.#run()));
   }
 
   #expire(): void {

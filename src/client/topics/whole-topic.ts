@@ -1,18 +1,21 @@
 import type { Offsets, RequestedTarget } from "../../api/index.ts";
 import {
   ALL_PARTITIONS,
-  type Consumer,
-  type ConsumerOptions,
-  type DecodingTableOptions,
+  invalid,
   partitionOfKey,
   type ProducerRecord,
   reading,
   type RecordInput,
   type SearchOptions,
-  type Table,
-  type TableOptions,
 } from "../../base/index.ts";
-import { checkAppend, invalid } from "../arguments.ts";
+import type {
+  Consumer,
+  ConsumerOptions,
+  DecodingTableOptions,
+  Table,
+  TableOptions,
+} from "../../client-core/index.ts";
+import { checkAppend } from "../arguments.ts";
 import type { Calls } from "../calls.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import { PartitionReader } from "../consume/partition-reader.ts";

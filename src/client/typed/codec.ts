@@ -1,4 +1,4 @@
-import { ProglogError } from "../../base/index.ts";
+import { invalid } from "../../base/index.ts";
 import {
   type InputOf,
   issuesOf,
@@ -28,7 +28,7 @@ export const text: Codec<string> = {
   encode: (value) => {
     // TextEncoder would encode null as "null".
     if (typeof value === "string") return new TextEncoder().encode(value);
-    throw new ProglogError("INVALID_ARGUMENT", `a text must be a string, not ${String(value)}`);
+    throw invalid(`a text must be a string, not ${String(value)}`);
   },
   decode: (value) => new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(value),
 };
@@ -66,16 +66,13 @@ function after<T, R>(value: T | Promise<T>, then: (value: T) => R): R | Promise<
 
 function valueOf(validation: Validation<unknown>): unknown {
   if (validation.issues === undefined) return validation.value;
-  throw new ProglogError("INVALID_ARGUMENT", issuesOf(validation.issues));
+  throw invalid(issuesOf(validation.issues));
 }
 
 function stringify(value: unknown): Uint8Array {
   const written = JSON.stringify(value) as string | undefined;
   if (written !== undefined) return Buffer.from(written);
-  throw new ProglogError(
-    "INVALID_ARGUMENT",
-    `JSON cannot represent a value of type ${typeof value}`,
-  );
+  throw invalid(`JSON cannot represent a value of type ${typeof value}`);
 }
 
 function parse(read: Uint8Array): JsonValue {

@@ -1,13 +1,11 @@
-import {
-  type Consumer,
-  type ConsumerCloseOptions,
-  type ConsumerOptions,
-  type Delivery,
-  type ProducerRecord,
-  ProglogError,
-  type RecordHeader,
-  type RunOptions,
-} from "../../base/index.ts";
+import { type ProducerRecord, ProglogError, type RecordHeader } from "../../base/index.ts";
+import type {
+  Consumer,
+  ConsumerCloseOptions,
+  ConsumerOptions,
+  Delivery,
+  RunOptions,
+} from "../../client-core/index.ts";
 import type { Codec } from "./codec.ts";
 
 /** A `Delivery` with a valid value. Outputs are bytes or strings, because their topics have other types. */

@@ -1,20 +1,22 @@
 import {
   closable,
   type ClosableStream,
-  type Consumer,
-  type ConsumerOptions,
-  type DecodingTableOptions,
   located,
   type ProducerRecord,
   ProglogError,
   readError,
   type RecordInput,
-  type Table,
-  type TableOptions,
   type TopicPartition,
+  unlessAborted,
   withFields,
 } from "../../base/index.ts";
-import { unlessAborted } from "../abort.ts";
+import type {
+  Consumer,
+  ConsumerOptions,
+  DecodingTableOptions,
+  Table,
+  TableOptions,
+} from "../../client-core/index.ts";
 import { inBytes } from "../arguments.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { LogRecord, ReadRecord } from "../consume/read-record.ts";

@@ -1,12 +1,5 @@
-import {
-  closable,
-  type ClosableStream,
-  type Consumer,
-  type ConsumerOptions,
-  type ProducerRecord,
-  type Table,
-  type TableOptions,
-} from "../../base/index.ts";
+import { closable, type ClosableStream, type ProducerRecord } from "../../base/index.ts";
+import type { Consumer, ConsumerOptions, Table, TableOptions } from "../../client-core/index.ts";
 import type { CallOptions } from "../connection/connection.ts";
 import type { TopicStream } from "../consume/topic-stream.ts";
 import type { TopicProduceAnswer, TopicRecordsOptions } from "../options.ts";

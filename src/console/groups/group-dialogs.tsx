@@ -6,10 +6,12 @@ import type { GroupDetails, GroupPosition } from "../../browser/index.ts";
 import {
   ConfirmDialog,
   Field,
+  formatDuration,
   FormDialog,
   Notice,
   plural,
   Segmented,
+  TextField,
   toast,
 } from "../kit/index.ts";
 import { hrefOf, navigate } from "../state/router.ts";
@@ -100,31 +102,27 @@ export function ResetDialog(
       </div>
       <Segmented label="New position" options={TARGETS} value={target} onChange={setTarget} />
       {target === "offset" ? (
-        <Field key={target} label="Next offset" hint={EFFECTS.offset}>
-          {(control) => (
-            <input
-              {...control}
-              type="number"
-              required
-              min={0}
-              value={offset}
-              onInput={(event) => setOffset(event.currentTarget.value)}
-            />
-          )}
-        </Field>
+        <TextField
+          key={target}
+          label="Next offset"
+          hint={EFFECTS.offset}
+          type="number"
+          required
+          min={0}
+          value={offset}
+          onChange={setOffset}
+        />
       ) : target === "time" ? (
-        <Field key={target} label="Date and time" hint={EFFECTS.time}>
-          {(control) => (
-            <input
-              {...control}
-              type="datetime-local"
-              required
-              step={1}
-              value={time}
-              onInput={(event) => setTime(event.currentTarget.value)}
-            />
-          )}
-        </Field>
+        <TextField
+          key={target}
+          label="Date and time"
+          hint={EFFECTS.time}
+          type="datetime-local"
+          required
+          step={1}
+          value={time}
+          onChange={setTime}
+        />
       ) : (
         <p>{EFFECTS[target]}</p>
       )}
@@ -134,6 +132,11 @@ export function ResetDialog(
 
 export function DeleteGroupDialog({ group, onClose }: GroupDialogProps): VNode {
   const { name, kind, topics } = group;
+  const expiring = topics.flatMap(({ deadTopic, deadKeptMs }) =>
+    deadKeptMs === undefined
+      ? []
+      : [`${deadTopic} is deleted after ${formatDuration(deadKeptMs)}.`],
+  );
   const remove = async (signal: AbortSignal): Promise<void> => {
     if (kind === "kafka") await log.deleteGroup(name, { signal });
     // Consumers have a group for each topic.
@@ -149,8 +152,8 @@ export function DeleteGroupDialog({ group, onClose }: GroupDialogProps): VNode {
       onSubmit={remove}
       onClose={onClose}
     >
-      Its progress is deleted, so a client with this name starts as a new group. Records and dead
-      letters stay.
+      Its progress is deleted, so a client with this name starts as a new group. Records stay.{" "}
+      {expiring.length === 0 ? "Dead letters stay too." : expiring.join(" ")}
     </ConfirmDialog>
   );
 }

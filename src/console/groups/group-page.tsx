@@ -23,11 +23,10 @@ import { hrefOf } from "../state/router.ts";
 import { type Point, withPoint } from "../state/series.ts";
 import { log } from "../state/server.ts";
 import { usePermissions } from "../state/session.ts";
-import { DeadLetters } from "./dead-letters.tsx";
+import { DeadLetters, StuckKeys } from "./failures.tsx";
 import { DeleteGroupDialog, ResetDialog } from "./group-dialogs.tsx";
 import { Members, memberCount, Offsets } from "./group-tables.tsx";
 import { GroupState, KIND_NAMES } from "./names.tsx";
-import { StuckKeys } from "./stuck-keys.tsx";
 
 const NO_POINTS: readonly Point[] = [];
 const PARENT = { title: "Groups", href: hrefOf("/groups") };

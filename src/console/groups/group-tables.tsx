@@ -1,8 +1,7 @@
 /** The offsets and the members of a group. */
 import type { VNode } from "preact";
-import { printable } from "../../base/index.ts";
 import type { GroupDetails, GroupMember, GroupPartition } from "../../browser/index.ts";
-import { Card, type Column, formatCount, None, Table } from "../kit/index.ts";
+import { Card, type Column, countColumn, None, Printable, Table } from "../kit/index.ts";
 import { topicHref } from "../state/router.ts";
 
 type Of = { readonly group: GroupDetails };
@@ -11,44 +10,19 @@ export function memberCount({ members, topics }: GroupDetails): number {
   return topics.reduce((sum, { workers }) => sum + workers.length, members.length);
 }
 
-const countOrNone = (count: number | null): VNode | string =>
-  count === null ? <None /> : formatCount(count);
-
 function id(text: string | null): VNode {
-  return text ? (
-    <span class="mono" title={printable(text)}>
-      {printable(text)}
-    </span>
-  ) : (
-    <None />
-  );
+  return text ? <Printable class="mono" text={text} /> : <None />;
 }
 
 const OFFSET_COLUMNS: readonly Column<GroupPartition>[] = [
   {
     title: "Topic",
-    cell: ({ topic }) => (
-      <a class="name" href={topicHref(topic)} title={topic}>
-        {printable(topic)}
-      </a>
-    ),
+    cell: ({ topic }) => <Printable class="name" href={topicHref(topic)} text={topic} />,
   },
   { title: "Partition", width: "xs", isNumber: true, cell: ({ partition }) => partition },
-  {
-    title: "Committed",
-    width: "m",
-    isNumber: true,
-    hiddenOn: "phone",
-    cell: ({ committed }) => countOrNone(committed),
-  },
-  {
-    title: "End",
-    width: "m",
-    isNumber: true,
-    hiddenOn: "phone",
-    cell: ({ end }) => formatCount(end),
-  },
-  { title: "Lag", width: "s", isNumber: true, cell: ({ lagRecords }) => countOrNone(lagRecords) },
+  countColumn("Committed", (row) => row.committed, { width: "m", hiddenOn: "phone" }),
+  countColumn("End", (row) => row.end, { width: "m", hiddenOn: "phone" }),
+  countColumn("Lag", (row) => row.lagRecords, { width: "s" }),
 ];
 
 const MEMBER: Column<GroupPartition> = {
@@ -92,14 +66,7 @@ function KafkaMembers({ group: { members, partitions } }: Of): VNode {
   const assigned = new Map<string | null, number>();
   for (const { member } of partitions) assigned.set(member, (assigned.get(member) ?? 0) + 1);
   const columns: Column<GroupMember>[] = [
-    {
-      title: "Client",
-      cell: ({ clientId }) => (
-        <span class="name" title={printable(clientId)}>
-          {printable(clientId)}
-        </span>
-      ),
-    },
+    { title: "Client", cell: ({ clientId }) => <Printable class="name" text={clientId} /> },
     { title: "Member", hiddenOn: "phone", cell: (member) => id(member.id) },
     { title: "Instance", width: "m", hiddenOn: "tablet", cell: ({ instanceId }) => id(instanceId) },
     {
@@ -108,12 +75,7 @@ function KafkaMembers({ group: { members, partitions } }: Of): VNode {
       hiddenOn: "phone",
       cell: ({ clientHost }) => id(clientHost.replace(/^\//, "")),
     },
-    {
-      title: "Partitions",
-      width: "s",
-      isNumber: true,
-      cell: (member) => formatCount(assigned.get(member.id) ?? 0),
-    },
+    countColumn("Partitions", (member) => assigned.get(member.id) ?? 0, { width: "s" }),
   ];
   return <Table label="Members" columns={columns} rows={members} keyOf={(member) => member.id} />;
 }

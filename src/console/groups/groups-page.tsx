@@ -4,12 +4,15 @@ import type { GroupSummary } from "../../browser/index.ts";
 import {
   Badge,
   type Column,
+  countColumn,
   Empty,
   formatCount,
   None,
+  Notice,
   PageHeader,
   Pager,
   plural,
+  Printable,
   Problem,
   SearchBox,
   Snippets,
@@ -17,9 +20,8 @@ import {
   type Tone,
 } from "../kit/index.ts";
 import { consumeExamples } from "../state/examples.ts";
-import { usePaging } from "../state/paging.ts";
 import { useLatest, usePoll } from "../state/poll.ts";
-import { groupHref } from "../state/router.ts";
+import { groupHref, usePaging } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import { GroupState, KIND_NAMES } from "./names.tsx";
 
@@ -30,11 +32,7 @@ function trouble(count: number, tone: Tone): VNode {
 const COLUMNS: readonly Column<GroupSummary>[] = [
   {
     title: "Group",
-    cell: ({ name }) => (
-      <a class="name" href={groupHref(name)} title={printable(name)}>
-        {printable(name)}
-      </a>
-    ),
+    cell: ({ name }) => <Printable class="name" href={groupHref(name)} text={name} />,
   },
   {
     title: "Clients",
@@ -48,14 +46,8 @@ const COLUMNS: readonly Column<GroupSummary>[] = [
     hiddenOn: "phone",
     cell: ({ state }) => <GroupState state={state} />,
   },
-  {
-    title: "Members",
-    width: "xs",
-    isNumber: true,
-    hiddenOn: "phone",
-    cell: ({ members }) => formatCount(members),
-  },
-  { title: "Lag", width: "s", isNumber: true, cell: ({ lagRecords }) => formatCount(lagRecords) },
+  countColumn("Members", (row) => row.members, { width: "xs", hiddenOn: "phone" }),
+  countColumn("Lag", (row) => row.lagRecords, { width: "s" }),
   {
     title: "Stuck keys",
     width: "s",
@@ -89,6 +81,11 @@ export function GroupsPage(): VNode {
       <Problem error={polled.error} />
       {(data !== undefined || polled.error === undefined) && (
         <div class="card">
+          {data?.problem !== undefined && (
+            <Notice tone="warning">
+              Only the groups of Kafka’s clients are listed: {data.problem}
+            </Notice>
+          )}
           {groups?.length !== 0 ? (
             <Table label="Groups" columns={COLUMNS} rows={groups} keyOf={({ name }) => name} />
           ) : page.prefix !== "" ? (

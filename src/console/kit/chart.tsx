@@ -35,7 +35,7 @@ function optionsOf(
   { lines, format }: ChartProps,
   onCursor: (index: number | undefined) => void,
 ): UPlot.Options {
-  // A canvas knows no variables, so the style sheet lends it these properties of the box.
+  // A canvas cannot use CSS variables, so it takes its colours from these properties of the box.
   const style = getComputedStyle(box);
   const axis = {
     stroke: () => style.color,
@@ -98,7 +98,7 @@ function optionsOf(
   };
 }
 
-/** What the picture shows, for those who cannot see it. */
+/** The chart as text, for screen readers. */
 function describe({ title, lines, points, format, idleText }: ChartProps): string {
   const spanMs = (points.at(-1)?.atMs ?? 0) - (points[0]?.atMs ?? 0);
   const parts = lines.flatMap((line, at) => {

@@ -1,5 +1,5 @@
 /** Buttons and the fields of forms. */
-import type { ComponentChildren, VNode } from "preact";
+import type { ComponentChildren, InputHTMLAttributes, VNode } from "preact";
 import { useEffect, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import * as limits from "../limits.ts";
 import { Icon, type IconName } from "./icon.tsx";
@@ -47,7 +47,7 @@ async function copy(text: string): Promise<void> {
     event.preventDefault();
   };
   document.addEventListener("copy", fill);
-  // eslint-disable-next-line @typescript-eslint/no-deprecated -- see above
+  // oxlint-disable-next-line typescript/no-deprecated -- see above
   const isCopied = document.execCommand("copy");
   document.removeEventListener("copy", fill);
   if (!isCopied) throw new Error("the browser has refused to copy");
@@ -107,6 +107,34 @@ export function Field({ label, hint, problem, children }: FieldProps): VNode {
         {problem ?? hint}
       </p>
     </div>
+  );
+}
+
+/** Attributes that are not named here go to the `<input>`. */
+export type TextFieldProps = Omit<FieldProps, "children"> &
+  Pick<
+    InputHTMLAttributes,
+    "class" | "placeholder" | "autofocus" | "inputMode" | "required" | "min" | "max" | "step"
+  > & {
+    /** Default: text, which the browser does not complete or correct. */
+    readonly type?: "number" | "datetime-local";
+    readonly value: string;
+    readonly onChange: (value: string) => void;
+  };
+
+/** A field with one line of input. */
+export function TextField({ label, hint, problem, onChange, ...input }: TextFieldProps): VNode {
+  return (
+    <Field label={label} hint={hint} problem={problem}>
+      {(control) => (
+        <input
+          {...control}
+          {...(input.type === undefined && VERBATIM)}
+          {...input}
+          onInput={(event) => onChange(event.currentTarget.value)}
+        />
+      )}
+    </Field>
   );
 }
 

@@ -3,7 +3,7 @@ import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { printable } from "../../base/index.ts";
 import { ProglogError } from "../../browser/index.ts";
 import { useAction } from "../state/poll.ts";
-import { Button, Field, VERBATIM } from "./controls.tsx";
+import { Button, TextField } from "./controls.tsx";
 import { Notice, sentence } from "./surfaces.tsx";
 import { toast } from "./toast.tsx";
 
@@ -86,16 +86,7 @@ export function ConfirmDialog(props: FormDialogProps & { readonly name: string }
   return (
     <FormDialog {...props} isDangerous canSubmit={typed === name}>
       <p>{props.children}</p>
-      <Field label={label}>
-        {(control) => (
-          <input
-            {...control}
-            {...VERBATIM}
-            value={typed}
-            onInput={(event) => setTyped(event.currentTarget.value)}
-          />
-        )}
-      </Field>
+      <TextField label={label} value={typed} onChange={setTyped} />
     </FormDialog>
   );
 }

@@ -12,8 +12,9 @@ export function formatCount(count: number): string {
   return WHOLE.format(count);
 }
 
-/** `12.3K` */
+/** `12.3K`. A slow rate is never shown as 0. */
 export function formatShort(count: number): string {
+  if (count < 0.1) return SHORT.format(Number(count.toPrecision(1)));
   return SHORT.format(count < 10 ? Math.round(count * 10) / 10 : Math.round(count));
 }
 

@@ -1,7 +1,7 @@
 /** The parts of a page: its header, cards, badges, and what stands in for missing data. */
 import type { ComponentChildren, VNode } from "preact";
 import { useEffect, useId, useState } from "preact/hooks";
-import { printableLines } from "../../base/index.ts";
+import { printable, printableLines } from "../../base/index.ts";
 import type { ProglogError } from "../../browser/index.ts";
 import { isReachable } from "../state/server.ts";
 import { useStore } from "../state/store.ts";
@@ -84,6 +84,30 @@ export function Stat(
   );
 }
 
+/** One row of a `<dl>`. */
+export function Fact({ name, children }: Parent & { readonly name: ComponentChildren }): VNode {
+  return (
+    <div>
+      <dt>{name}</dt>
+      <dd>{children}</dd>
+    </div>
+  );
+}
+
+interface PrintableProps {
+  readonly text: string;
+  readonly class: string;
+  /** Makes it a link. */
+  readonly href?: string;
+}
+
+/** A name that a user has chosen, with escapes. A narrow cell cuts it off, so its tooltip repeats it. */
+export function Printable({ text, href, class: classNames }: PrintableProps): VNode {
+  const shown = printable(text);
+  const attributes = { class: classNames, title: shown, children: shown };
+  return href === undefined ? <span {...attributes} /> : <a href={href} {...attributes} />;
+}
+
 export function Skeleton(): VNode {
   return (
     <span class="skeleton">
@@ -152,7 +176,7 @@ interface MissingProps {
   readonly href: string;
 }
 
-/** Whether a page has nothing to show, also not its last answer. */
+/** Whether an error replaces the whole page, including the data of its last answer. */
 export function isMissing({ code }: ProglogError): boolean {
   return ["UNKNOWN_LOG", "UNKNOWN_GROUP", "INVALID_ARGUMENT", "PERMISSION_DENIED"].includes(code);
 }

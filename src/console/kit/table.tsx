@@ -2,7 +2,7 @@ import type { ComponentChildren, VNode } from "preact";
 import { useState } from "preact/hooks";
 import * as limits from "../limits.ts";
 import { Button, classes } from "./controls.tsx";
-import { formatCount } from "./format.ts";
+import { formatBytes, formatCount } from "./format.ts";
 import { Skeleton } from "./surfaces.tsx";
 
 export interface Column<Row> {
@@ -13,6 +13,29 @@ export interface Column<Row> {
   readonly isNumber?: boolean;
   /** The column is left out on a screen of this kind, and on smaller ones. */
   readonly hiddenOn?: "phone" | "tablet";
+}
+
+type Layout = Pick<Column<never>, "width" | "hiddenOn">;
+
+/** A column of whole numbers. Null stands for a number that does not exist. */
+export function countColumn<Row>(
+  title: string,
+  countOf: (row: Row) => number | null,
+  layout?: Layout,
+): Column<Row> {
+  const cell = (row: Row): ComponentChildren => {
+    const count = countOf(row);
+    return count === null ? <None /> : formatCount(count);
+  };
+  return { title, ...layout, isNumber: true, cell };
+}
+
+export function sizeColumn<Row>(
+  title: string,
+  bytesOf: (row: Row) => number | null,
+  layout?: Layout,
+): Column<Row> {
+  return { title, ...layout, isNumber: true, cell: (row) => formatBytes(bytesOf(row)) };
 }
 
 export interface TableProps<Row> {

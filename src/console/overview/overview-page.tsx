@@ -24,8 +24,7 @@ import type { Point } from "../state/series.ts";
 import { isReachable } from "../state/server.ts";
 import { type Monitored, useSession } from "../state/session.ts";
 import { useStore } from "../state/store.ts";
-import { ListedServers, Servers } from "./servers.tsx";
-import { Archive, Disk } from "./storage.tsx";
+import { Archive, Disk, ListedServers, Servers } from "./cards.tsx";
 
 const NO_POINTS: readonly Point[] = [];
 const PERCENTILES = ["p99", "median"];

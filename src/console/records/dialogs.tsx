@@ -10,6 +10,7 @@ import {
   formatTime,
   FormDialog,
   Segmented,
+  TextField,
   toast,
   VERBATIM,
 } from "../kit/index.ts";
@@ -19,22 +20,18 @@ import { rootOf } from "./json.ts";
 import { showView, type View } from "./view.ts";
 
 interface PartitionSelectProps {
-  readonly count: number;
+  readonly topic: TopicInfo;
   readonly value: number | undefined;
-  /** The text of the choice without a number; without it, there is none. */
+  /** The text of an additional choice, which selects no partition. */
   readonly none?: string;
   readonly onChange: (partition: number | undefined) => void;
   /** The attributes that give it a name. */
   readonly control: object;
 }
 
-export function PartitionSelect({
-  count,
-  value,
-  none,
-  onChange,
-  control,
-}: PartitionSelectProps): VNode {
+export function PartitionSelect(props: PartitionSelectProps): VNode {
+  const { topic, value, none, onChange, control } = props;
+  const count = topic.partitions.length;
   const options = useMemo(
     () => Array.from({ length: count }, (_, at) => <option value={at}>Partition {at}</option>),
     [count],
@@ -50,6 +47,12 @@ export function PartitionSelect({
       {none !== undefined && <option value="">{none}</option>}
       {options}
     </select>
+  );
+}
+
+function PartitionField(props: Omit<PartitionSelectProps, "control">): VNode {
+  return (
+    <Field label="Partition">{(control) => <PartitionSelect {...props} control={control} />}</Field>
   );
 }
 
@@ -100,45 +103,26 @@ export function JumpDialog({ topic, view, onClose }: DialogProps): VNode {
         onChange={setKind}
       />
       {kind === "time" ? (
-        <Field label="Time" hint="When the record was appended, in the time zone of this browser.">
-          {(control) => (
-            <input
-              {...control}
-              type="datetime-local"
-              step={1}
-              value={time}
-              onInput={(event) => setTime(event.currentTarget.value)}
-            />
-          )}
-        </Field>
+        <TextField
+          label="Time"
+          hint="When the record was appended, in the time zone of this browser."
+          type="datetime-local"
+          step={1}
+          value={time}
+          onChange={setTime}
+        />
       ) : (
         <div class="field-pair">
-          <Field label="Partition">
-            {(control) => (
-              <PartitionSelect
-                control={control}
-                count={topic.partitions.length}
-                value={partition}
-                onChange={setPartition}
-              />
-            )}
-          </Field>
-          <Field
+          <PartitionField topic={topic} value={partition} onChange={setPartition} />
+          <TextField
             label="Offset"
             hint={range}
             problem={isValid || digits === "" ? undefined : "An offset is a whole number."}
-          >
-            {(control) => (
-              <input
-                {...control}
-                {...VERBATIM}
-                autofocus
-                inputMode="numeric"
-                value={offset}
-                onInput={(event) => setOffset(event.currentTarget.value)}
-              />
-            )}
-          </Field>
+            autofocus
+            inputMode="numeric"
+            value={offset}
+            onChange={setOffset}
+          />
         </div>
       )}
     </FormDialog>
@@ -209,29 +193,13 @@ export function AppendDialog({ topic, view, onClose }: DialogProps): VNode {
       onClose={onClose}
     >
       <div class="field-pair">
-        <Field label="Key">
-          {(control) => (
-            <input
-              {...control}
-              {...VERBATIM}
-              class="mono"
-              placeholder="None"
-              value={key}
-              onInput={(event) => setKey(event.currentTarget.value)}
-            />
-          )}
-        </Field>
-        <Field label="Partition">
-          {(control) => (
-            <PartitionSelect
-              control={control}
-              count={topic.partitions.length}
-              none="Chosen by the key"
-              value={partition}
-              onChange={setPartition}
-            />
-          )}
-        </Field>
+        <TextField label="Key" class="mono" placeholder="None" value={key} onChange={setKey} />
+        <PartitionField
+          topic={topic}
+          none="Chosen by the key"
+          value={partition}
+          onChange={setPartition}
+        />
       </div>
       {topic.compaction !== undefined && key !== "" && (
         <Segmented

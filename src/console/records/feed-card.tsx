@@ -187,16 +187,8 @@ interface StatusBarProps extends Omit<FeedCardProps, "mayProduce"> {
   readonly setLive: (isLive: boolean) => void;
 }
 
-function StatusBar({
-  topic,
-  view,
-  feed,
-  state,
-  count,
-  isLive,
-  setLive,
-  onNewest,
-}: StatusBarProps): VNode {
+function StatusBar(props: StatusBarProps): VNode {
+  const { topic, view, feed, state, count, isLive, setLive, onNewest } = props;
   const { items, head, loading, searched, skipped, deleted } = state;
   const isUp = useStore(isReachable);
   const isSearch = view.text !== "";
@@ -267,12 +259,8 @@ function GapRow(props: {
   readonly isLoading: boolean;
   readonly isSearch: boolean;
 }): VNode {
-  const {
-    gap: { kind, id, size },
-    feed,
-    isLoading,
-    isSearch,
-  } = props;
+  const { gap, feed, isLoading, isSearch } = props;
+  const { kind, id, size } = gap;
   const side = kind === "skipped" ? "" : `${kind} `;
   const what = size === undefined ? undefined : plural(size, `${side}record`);
   const note =

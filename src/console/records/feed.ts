@@ -1,5 +1,5 @@
 /** The records that the page shows, newest first, with the ranges between them that are not loaded. */
-import { MAY_BE_INCOMPLETE } from "../../base/index.ts";
+import { MAY_BE_INCOMPLETE, pause } from "../../base/index.ts";
 import { ProglogError } from "../../browser/index.ts";
 import type {
   FoundRecord,
@@ -182,7 +182,7 @@ export class Feed {
   async #mayRetry(error: ProglogError, signal: AbortSignal): Promise<boolean> {
     if (signal.aborted) return false;
     this.#change({ error });
-    if (error.retryable) await new Promise((resolve) => setTimeout(resolve, limits.retryPollMs));
+    if (error.retryable) await pause(limits.retryPollMs);
     return error.retryable;
   }
 

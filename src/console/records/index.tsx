@@ -64,7 +64,7 @@ export function Records({ topic, may }: RecordsProps): VNode {
         {topic.partitions.length > 1 && (
           <PartitionSelect
             control={{ "aria-label": "Partition to show" }}
-            count={topic.partitions.length}
+            topic={topic}
             none="All partitions"
             value={view.partition}
             onChange={(partition) => refine({ partition, anchor })}

@@ -1,10 +1,11 @@
 /** All of one record, below its row. */
-import type { ComponentChildren, VNode } from "preact";
+import type { VNode } from "preact";
 import { useEffect, useMemo, useState } from "preact/hooks";
 import { ProglogError } from "../../browser/index.ts";
 import type { FoundRecord, HttpRecord, SearchField } from "../../browser/index.ts";
 import {
   CopyButton,
+  Fact,
   formatBytes,
   formatCount,
   formatTime,
@@ -22,8 +23,7 @@ import { rootOf } from "./json.ts";
 import { JsonTree } from "./json-tree.tsx";
 import { HexDump, LongText, usePart } from "./text.tsx";
 
-interface DetailsProps {
-  readonly record: FoundRecord;
+interface Filtered {
   readonly filter: Filter | undefined;
 }
 
@@ -43,7 +43,10 @@ function useWhole(record: FoundRecord): HttpRecord | ProglogError | undefined {
   return record.isCut ? loaded : record;
 }
 
-export function RecordDetails({ record, filter }: DetailsProps): VNode {
+export function RecordDetails({
+  record,
+  filter,
+}: Filtered & { readonly record: FoundRecord }): VNode {
   const { topic, partition, offset, timestampMs, isErased } = record;
   const loaded = useWhole(record);
   const whole = loaded instanceof ProglogError || isErased ? undefined : loaded;
@@ -108,22 +111,7 @@ export function millisecondsOf(timestampMs: number): string {
   return Number.isNaN(ms) ? "" : `.${String(ms).padStart(3, "0")}`;
 }
 
-function Fact(props: {
-  readonly name: ComponentChildren;
-  readonly children: ComponentChildren;
-}): VNode {
-  return (
-    <div>
-      <dt>{props.name}</dt>
-      <dd>{props.children}</dd>
-    </div>
-  );
-}
-
-function Headers({
-  headers,
-  filter,
-}: Pick<HttpRecord, "headers"> & Pick<DetailsProps, "filter">): VNode {
+function Headers({ headers, filter }: Pick<HttpRecord, "headers"> & Filtered): VNode {
   const { to, after } = usePart(headers.length, limits.pageRows, "header");
   const name = (text: string): VNode => (
     <LongText
@@ -147,11 +135,9 @@ function Headers({
 }
 
 /** A key, or the value of a header. */
-function Bytes(props: {
-  readonly bytes: Uint8Array | null;
-  readonly filter: Filter | undefined;
-  readonly field: SearchField;
-}): VNode {
+function Bytes(
+  props: Filtered & { readonly bytes: Uint8Array | null; readonly field: SearchField },
+): VNode {
   const { bytes, filter, field } = props;
   const of = useMemo(() => {
     const { text, isBinary } = decode(bytes ?? new Uint8Array());
@@ -169,13 +155,7 @@ function Bytes(props: {
   );
 }
 
-function Value({
-  bytes,
-  filter,
-}: {
-  readonly bytes: Uint8Array;
-  readonly filter: Filter | undefined;
-}): VNode {
+function Value({ bytes, filter }: Filtered & { readonly bytes: Uint8Array }): VNode {
   const { of, root, isBinary } = useMemo(() => {
     const { text, isBinary } = decode(bytes);
     const marks = matchesIn(text, filter, "value");

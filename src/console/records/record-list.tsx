@@ -10,7 +10,7 @@ import { tokensOf } from "./json.ts";
 import { millisecondsOf, RecordDetails } from "./record-details.tsx";
 import { markedPart } from "./text.tsx";
 
-/** Each row names its parts for screen readers, so this is only for the eye. */
+/** Each row names its parts for screen readers, so these titles are hidden from them. */
 export function ColumnTitles(): VNode {
   return (
     <div class="record-columns record-titles" aria-hidden="true">
@@ -133,9 +133,8 @@ function previewOf(
   const parts: ComponentChildren[] = [start > 0 && "…"];
   const inLine = (part: string): string => printable(part.replace(/\s+/g, " "));
   let at = start;
-  for (const { range, colour } of /^\s*[{[]\s*["{[\d]/.test(text)
-    ? tokensOf(text.slice(0, end))
-    : []) {
+  const isJson = /^\s*[{[]\s*["{[\d]/.test(text);
+  for (const { range, colour } of isJson ? tokensOf(text.slice(0, end)) : []) {
     if (range[1] <= start) continue;
     const first = Math.max(at, range[0]);
     parts.push(

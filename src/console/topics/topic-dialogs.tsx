@@ -1,4 +1,4 @@
-/** Creates, changes and deletes a topic. */
+/** Creates, changes and deletes a topic, and erases a key. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import {
@@ -9,6 +9,7 @@ import {
   storedSettings,
 } from "../../base/index.ts";
 import type { TopicInfo } from "../../browser/index.ts";
+import { ProglogError } from "../../browser/index.ts";
 import {
   BYTE_UNITS,
   type Confirmation,
@@ -16,12 +17,14 @@ import {
   Field,
   FormDialog,
   Notice,
+  plural,
+  TextField,
   TIME_UNIT_NAMES,
   TIME_UNITS,
   toast,
   VERBATIM,
 } from "../kit/index.ts";
-import { navigate, topicHref } from "../state/router.ts";
+import { hrefOf, navigate, topicHref } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import {
   type Amount,
@@ -72,17 +75,14 @@ export function CreateTopicDialog({ onClose }: Closable): VNode {
       onSubmit={create}
       onClose={onClose}
     >
-      <Field label="Name" hint={NAME_RULE} problem={problem}>
-        {(control) => (
-          <input
-            {...control}
-            placeholder="orders"
-            {...VERBATIM}
-            value={name}
-            onInput={(event) => setName(event.currentTarget.value)}
-          />
-        )}
-      </Field>
+      <TextField
+        label="Name"
+        hint={NAME_RULE}
+        problem={problem}
+        placeholder="orders"
+        value={name}
+        onChange={setName}
+      />
       <Partitions
         min={1}
         form={form}
@@ -137,14 +137,33 @@ export function ChangeTopicDialog({
   );
 }
 
-export function DeleteTopicDialog(
-  props: Closable & { readonly name: string; readonly onDeleted: () => void },
-): VNode {
-  const { name, onClose, onDeleted } = props;
+export function TruncateTopicDialog({
+  name,
+  onClose,
+}: Closable & { readonly name: string }): VNode {
+  const truncate = async (signal: AbortSignal): Promise<void> => {
+    await log.truncateTopic(name, { signal });
+    toast(`All records of ${name} were deleted.`);
+  };
+  return (
+    <ConfirmDialog
+      title="Truncate this topic?"
+      action="Truncate topic"
+      name={name}
+      onSubmit={truncate}
+      onClose={onClose}
+    >
+      All its records are deleted on all servers, also those that consumers have not handled yet.
+      This cannot be undone.
+    </ConfirmDialog>
+  );
+}
+
+export function DeleteTopicDialog({ name, onClose }: Closable & { readonly name: string }): VNode {
   const remove = async (signal: AbortSignal): Promise<void> => {
     await log.deleteTopic(name, { signal });
     toast(`The topic ${name} was deleted.`);
-    onDeleted();
+    navigate(hrefOf("/topics"));
   };
   return (
     <ConfirmDialog
@@ -159,31 +178,67 @@ export function DeleteTopicDialog(
   );
 }
 
+export function EraseKeyDialog({ topic, onClose }: Closable & { readonly topic: string }): VNode {
+  const [key, setKey] = useState("");
+  const erase = async (signal: AbortSignal): Promise<void> => {
+    const { records, deadLetters, incomplete } = await log.eraseKey(topic, key, { signal });
+    const erased = `Erased ${plural(records, "record")} and ${plural(deadLetters, "dead letter")}.`;
+    if (incomplete.length > 0) {
+      const message = `${erased} ${incomplete.join(" ")} Remove the cause, and erase the key again`;
+      throw new ProglogError("UNAVAILABLE", message);
+    }
+    toast(erased);
+  };
+  const confirmation = {
+    title: "Erase this key?",
+    action: "Erase key",
+    name: topic,
+    children:
+      "Its records and their dead letters lose key, value and headers. This cannot be undone.",
+  };
+  return (
+    <FormDialog
+      title="Erase a key"
+      action="Continue"
+      isDangerous
+      canSubmit={key !== ""}
+      confirmation={confirmation}
+      onSubmit={erase}
+      onClose={onClose}
+    >
+      <TextField
+        label="Key"
+        hint="The whole key, as text. The server reads all partitions for it."
+        class="mono"
+        value={key}
+        onChange={setKey}
+      />
+    </FormDialog>
+  );
+}
+
 interface FormProps {
   readonly form: TopicForm;
   readonly onChange: (form: TopicForm) => void;
 }
 
-function Partitions({
-  form,
-  onChange,
-  min,
-  hint,
-}: FormProps & { readonly min: number; readonly hint: string }): VNode {
+interface PartitionsProps extends FormProps {
+  readonly min: number;
+  readonly hint: string;
+}
+
+function Partitions({ form, onChange, min, hint }: PartitionsProps): VNode {
   return (
-    <Field label="Partitions" hint={hint}>
-      {(control) => (
-        <input
-          {...control}
-          type="number"
-          required
-          min={min}
-          max={limits.topicPartitionsMax}
-          value={form.partitions}
-          onInput={(event) => onChange({ ...form, partitions: event.currentTarget.value })}
-        />
-      )}
-    </Field>
+    <TextField
+      label="Partitions"
+      hint={hint}
+      type="number"
+      required
+      min={min}
+      max={limits.topicPartitionsMax}
+      value={form.partitions}
+      onChange={(partitions) => onChange({ ...form, partitions })}
+    />
   );
 }
 

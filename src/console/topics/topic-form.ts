@@ -1,5 +1,5 @@
 /** The fields of the form that creates or changes a topic, and the request that they mean. */
-import { isUnlimited, ProglogError, type TopicSettings, zeroRetentions } from "../../base/index.ts";
+import { invalid, isUnlimited, type TopicSettings, zeroRetentions } from "../../base/index.ts";
 import { BYTE_UNITS, TIME_UNITS } from "../kit/format.ts";
 
 /** `number` is as it was typed. Empty or `unlimited` means no limit. */
@@ -65,10 +65,6 @@ function settingsOf({ age, size, others }: TopicForm): Map<string, string> {
     settings.set(name, line.slice(at + 1).trim());
   }
   return settings;
-}
-
-function invalid(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message);
 }
 
 /**

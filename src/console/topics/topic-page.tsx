@@ -5,24 +5,33 @@ import type { TopicInfo } from "../../browser/index.ts";
 import {
   Badge,
   Empty,
+  formatAge,
   formatBytes,
   formatCount,
+  formatPeriod,
   formatShort,
   isMissing,
   Missing,
+  Notice,
   PageHeader,
   Problem,
   Stat,
   Tabs,
 } from "../kit/index.ts";
+import * as limits from "../limits.ts";
 import { Records } from "../records/index.tsx";
 import { usePoll } from "../state/poll.ts";
 import { hrefOf, useRoute } from "../state/router.ts";
 import { log } from "../state/server.ts";
-import { type TopicPermissions, usePermissions } from "../state/session.ts";
-import { Compaction, CompactionBadge, CompactionProblem } from "./compaction.tsx";
-import { OpenTransaction } from "./open-transaction.tsx";
-import { Partitions, Readers, Settings } from "./topic-tabs.tsx";
+import { type TopicPermissions, usePermissions, useSession } from "../state/session.ts";
+import {
+  Compaction,
+  CompactionBadge,
+  CompactionProblem,
+  Partitions,
+  Readers,
+  Settings,
+} from "./topic-tabs.tsx";
 import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./totals.ts";
 
 const TABS = {
@@ -113,22 +122,17 @@ export function TopicPage({ name }: { readonly name: string }): VNode {
       <Tabs label="Parts of the topic" tabs={tabs} />
       {data && may && (
         <div class="stack" key={data.topic.id}>
-          <TabContent path={path} loaded={data} may={may} />
+          <TabContent {...data} path={path} may={may} />
         </div>
       )}
     </>
   );
 }
 
-function TabContent(props: {
-  readonly path: string;
-  readonly loaded: Loaded;
-  readonly may: TopicPermissions;
-}): VNode {
-  const {
-    path,
-    loaded: { topic, totals },
-  } = props;
+function TabContent(
+  props: Loaded & { readonly path: string; readonly may: TopicPermissions },
+): VNode {
+  const { path, topic, totals } = props;
   const may = totals.isInternal ? { ...props.may, produce: false, administer: false } : props.may;
   if (path === "/topic/groups") return <Readers topic={topic.name} mayConsume={may.consume} />;
   if (path === "/topic/partitions") {
@@ -149,5 +153,28 @@ function TabContent(props: {
         text="That needs the permission “consume” for this topic."
       />
     </div>
+  );
+}
+
+/** Names the oldest transaction that holds back the readers of a topic, unless it has just begun. */
+function OpenTransaction({ topic }: { readonly topic: string }): VNode | null {
+  const mayMonitor = useSession().permissions.data?.monitor === true;
+  const { data, error } = usePoll(mayMonitor ? topic : undefined, (signal) =>
+    log.openTransactions({ topic, limit: 1, signal }),
+  );
+  // Without a leader there is no answer, and the shell says that already.
+  const oldest = error === undefined ? data?.transactions[0] : undefined;
+  const place = oldest?.partitions[0];
+  if (oldest === undefined || place === undefined) return null;
+  if (oldest.ageMs < limits.transactionShownAfterMs) return null;
+  const others = oldest.partitionCount > 1 ? ", and in other partitions" : "";
+  return (
+    <Notice tone="warning" title="An open transaction holds readers back">
+      The producer <code>{printable(oldest.transactionalId)}</code> began it{" "}
+      {formatAge(oldest.ageMs)} ago. Readers stop at offset {formatCount(place.firstOffset)} of
+      partition {place.partition}
+      {others}. Its timeout is {formatPeriod(oldest.timeoutMs)};{" "}
+      <code>proglog transaction abort</code> ends it earlier.
+    </Notice>
   );
 }

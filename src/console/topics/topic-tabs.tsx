@@ -1,10 +1,13 @@
-/** The groups, partitions and settings of one topic. */
+/** The groups, partitions, settings and compaction of one topic. */
 import type { VNode } from "preact";
 import { useState } from "preact/hooks";
 import {
+  compactionOf,
   DEFAULT_TOPIC,
+  deferredUntilOf,
   EFFECTIVE_SETTINGS,
   isCompactionSetting,
+  type PartitionCompaction,
   printable,
   recordsIn,
   storedSettings,
@@ -16,20 +19,30 @@ import {
   Button,
   Card,
   type Column,
+  countColumn,
   Empty,
   formatBytes,
   formatCount,
   formatPeriod,
+  formatTime,
   Notice,
+  Printable,
   Problem,
+  sentence,
+  sizeColumn,
   Snippets,
   Table,
 } from "../kit/index.ts";
 import { consumeExamples } from "../state/examples.ts";
 import { usePoll } from "../state/poll.ts";
-import { groupHref, hrefOf, navigate } from "../state/router.ts";
+import { groupHref, hrefOf } from "../state/router.ts";
 import { log } from "../state/server.ts";
-import { ChangeTopicDialog, DeleteTopicDialog } from "./topic-dialogs.tsx";
+import {
+  ChangeTopicDialog,
+  DeleteTopicDialog,
+  EraseKeyDialog,
+  TruncateTopicDialog,
+} from "./topic-dialogs.tsx";
 
 const READER_COLUMNS: readonly Column<TopicReader>[] = [
   {
@@ -45,7 +58,7 @@ const READER_COLUMNS: readonly Column<TopicReader>[] = [
     width: "s",
     cell: ({ kind }) => <span class="muted">{KIND_NAMES[kind]}</span>,
   },
-  { title: "Lag", width: "m", isNumber: true, cell: ({ lagRecords }) => formatCount(lagRecords) },
+  countColumn("Lag", (row) => row.lagRecords, { width: "m" }),
 ];
 
 export function Readers({
@@ -59,6 +72,11 @@ export function Readers({
   return (
     <>
       <Problem error={error} />
+      {data?.problem !== undefined && (
+        <Notice tone="warning">
+          Only the groups of Kafka’s clients are listed: {data.problem}
+        </Notice>
+      )}
       {data?.incomplete.includes(topic) && (
         <Notice tone="accent">
           More groups read this topic than this list has.{" "}
@@ -66,7 +84,7 @@ export function Readers({
         </Notice>
       )}
       <div class="card">
-        {data?.readers.length === 0 ? (
+        {data?.readers.length === 0 && data.problem === undefined ? (
           <Empty
             icon="groups"
             title="No group reads this topic"
@@ -87,29 +105,22 @@ export function Readers({
   );
 }
 
+const PARTITION: Column<{ readonly partition: number }> = {
+  title: "Partition",
+  width: "xs",
+  cell: ({ partition }) => <span class="name">{partition}</span>,
+};
+
 export function Partitions({ topic }: { readonly topic: TopicInfo }): VNode {
   const rows = topic.partitions.map((each, partition) => ({ ...each, partition }));
   const largestBytes = Math.max(1, ...rows.map(({ sizeBytes }) => sizeBytes));
   const columns: Column<(typeof rows)[number]>[] = [
-    {
-      title: "Partition",
-      width: "xs",
-      cell: ({ partition }) => <span class="name">{partition}</span>,
-    },
-    {
-      title: "First offset",
-      isNumber: true,
-      hiddenOn: "phone",
-      cell: ({ lowest }) => formatCount(lowest),
-    },
-    { title: "Next offset", isNumber: true, cell: ({ next }) => formatCount(next) },
-    { title: "Records", isNumber: true, cell: (row) => formatCount(recordsIn(row)) },
-    {
-      title: "Size",
-      isNumber: true,
-      // The server does not count the size of `default`.
-      cell: ({ sizeBytes }) => formatBytes(topic.name === DEFAULT_TOPIC ? null : sizeBytes),
-    },
+    PARTITION,
+    countColumn("First offset", (row) => row.lowest, { hiddenOn: "phone" }),
+    countColumn("Next offset", (row) => row.next),
+    countColumn("Records", (row) => recordsIn(row)),
+    // The server does not count the size of `default`.
+    sizeColumn("Size", (row) => (topic.name === DEFAULT_TOPIC ? null : row.sizeBytes)),
     {
       title: "Relative size",
       width: "xl",
@@ -171,14 +182,7 @@ function meaningOf({ name, value }: Setting): string | undefined {
 }
 
 const SETTING_COLUMNS: readonly Column<Setting>[] = [
-  {
-    title: "Setting",
-    cell: ({ name }) => (
-      <span class="mono" title={printable(name)}>
-        {printable(name)}
-      </span>
-    ),
-  },
+  { title: "Setting", cell: ({ name }) => <Printable class="mono" text={name} /> },
   {
     title: "Value",
     cell: (setting) => (
@@ -208,7 +212,7 @@ export function Settings({
   readonly topic: TopicInfo;
   readonly mayChange: boolean;
 }): VNode {
-  const [dialog, open] = useState<"change" | "delete">();
+  const [dialog, open] = useState<"change" | "erase" | "truncate" | "delete">();
   const close = (): void => open(undefined);
   return (
     <>
@@ -224,6 +228,20 @@ export function Settings({
           keyOf={({ name }) => name}
         />
       </Card>
+      {mayChange && (
+        <Card
+          title="Erase a key"
+          note="Its records and their dead letters lose their content on all servers, and in the archive."
+          actions={<Button onClick={() => open("erase")}>Erase a key</Button>}
+        />
+      )}
+      {mayChange && (
+        <Card
+          title="Truncate this topic"
+          note="All its records are deleted. It keeps its settings, and new records get the next offsets."
+          actions={<Button onClick={() => open("truncate")}>Truncate topic</Button>}
+        />
+      )}
       {mayChange && topic.name !== DEFAULT_TOPIC && (
         <Card
           title="Delete this topic"
@@ -236,13 +254,93 @@ export function Settings({
         />
       )}
       {dialog === "change" && <ChangeTopicDialog topic={topic} onClose={close} />}
-      {dialog === "delete" && (
-        <DeleteTopicDialog
-          name={topic.name}
-          onClose={close}
-          onDeleted={() => navigate(hrefOf("/topics"))}
-        />
-      )}
+      {dialog === "erase" && <EraseKeyDialog topic={topic.name} onClose={close} />}
+      {dialog === "truncate" && <TruncateTopicDialog name={topic.name} onClose={close} />}
+      {dialog === "delete" && <DeleteTopicDialog name={topic.name} onClose={close} />}
     </>
+  );
+}
+
+const COMPACTION_COLUMNS: readonly Column<PartitionCompaction & { readonly partition: number }>[] =
+  [
+    PARTITION,
+    countColumn("Waiting from offset", (row) => row.waitingFrom, { hiddenOn: "phone" }),
+    sizeColumn("Waiting", (row) => row.waitingBytes),
+    {
+      title: "Last round",
+      isNumber: true,
+      hiddenOn: "phone",
+      cell: ({ lastRound }) =>
+        lastRound ? formatTime(lastRound.timeMs) : <span class="faint">None yet</span>,
+    },
+    {
+      title: "Removed records",
+      isNumber: true,
+      cell: ({ lastRound }) => (lastRound ? formatCount(lastRound.removedRecords) : "–"),
+    },
+    sizeColumn("Removed size", ({ lastRound }) => lastRound?.removedBytes ?? null, {
+      hiddenOn: "tablet",
+    }),
+  ];
+
+/** What waits for compaction in each partition, and what its last round has removed. */
+export function Compaction({ topic }: { readonly topic: TopicInfo }): VNode | null {
+  const rows = topic.partitions.flatMap(({ compaction }, partition) =>
+    compaction === undefined ? [] : [{ partition, ...compaction }],
+  );
+  if (rows.length === 0) return null;
+  return (
+    <Card
+      title="Compaction"
+      note="A round removes each record that has a later one with the same key."
+    >
+      <Table
+        label="Compaction"
+        columns={COMPACTION_COLUMNS}
+        rows={rows}
+        keyOf={({ partition }) => partition}
+      />
+    </Card>
+  );
+}
+
+/** Says why a topic with the policy `compact` has no rounds, or late ones. */
+export function CompactionProblem({ topic }: { readonly topic: TopicInfo }): VNode | null {
+  const compaction = compactionOf(storedSettings(topic));
+  if (compaction.state === "invalid") {
+    return (
+      <Notice tone="warning" title="Compaction is stopped">
+        {sentence(compaction.problem)}
+      </Notice>
+    );
+  }
+  const untilMs = deferredUntilOf(topic);
+  if (untilMs !== undefined) {
+    return (
+      <Notice tone="warning" title="Compaction is behind max.compaction.lag.ms">
+        Rounds copy much more than clients append, so the next one waits until {formatTime(untilMs)}
+        . The servers’ setting compaction-extra-bytes-per-hour allows more.
+      </Notice>
+    );
+  }
+  if (compaction.state !== "disabled") return null;
+  return (
+    <Notice tone="accent" title="Compaction is not enabled">
+      This topic keeps the older records of each key until it gets the setting
+      compaction.enabled=true.
+    </Notice>
+  );
+}
+
+export function CompactionBadge({
+  state,
+}: {
+  readonly state: TopicInfo["compaction"];
+}): VNode | null {
+  if (state === undefined) return null;
+  return state === "enabled" ? (
+    <Badge>Compacted</Badge>
+  ) : (
+    <Badge tone="warning">Not compacted</Badge>
   );
 }

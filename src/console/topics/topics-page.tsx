@@ -7,8 +7,8 @@ import {
   Badge,
   Button,
   type Column,
+  countColumn,
   Empty,
-  formatBytes,
   formatCount,
   formatShort,
   None,
@@ -17,19 +17,19 @@ import {
   plural,
   Problem,
   SearchBox,
+  sizeColumn,
   Skeleton,
   Snippets,
   Table,
 } from "../kit/index.ts";
 import * as limits from "../limits.ts";
 import { appendExamples } from "../state/examples.ts";
-import { usePaging } from "../state/paging.ts";
 import { type Polled, useLatest, usePoll } from "../state/poll.ts";
-import { groupHref, hrefOf, topicHref } from "../state/router.ts";
+import { groupHref, hrefOf, topicHref, usePaging } from "../state/router.ts";
 import { log } from "../state/server.ts";
 import { useSession } from "../state/session.ts";
-import { CompactionBadge } from "./compaction.tsx";
 import { CreateTopicDialog } from "./topic-dialogs.tsx";
+import { CompactionBadge } from "./topic-tabs.tsx";
 import { loadTotals, type RatedPage, type RatedTopic, retentionText } from "./totals.ts";
 
 const COLUMNS: readonly Column<RatedTopic>[] = [
@@ -49,26 +49,14 @@ const COLUMNS: readonly Column<RatedTopic>[] = [
       </span>
     ),
   },
-  {
-    title: "Partitions",
-    width: "xs",
-    isNumber: true,
-    hiddenOn: "tablet",
-    cell: ({ partitions }) => formatCount(partitions),
-  },
+  countColumn("Partitions", (row) => row.partitions, { width: "xs", hiddenOn: "tablet" }),
   {
     title: "Records",
     width: "s",
     isNumber: true,
     cell: ({ records }) => (records < 1e8 ? formatCount(records) : formatShort(records)),
   },
-  {
-    title: "Size",
-    width: "xs",
-    isNumber: true,
-    hiddenOn: "phone",
-    cell: ({ sizeBytes }) => formatBytes(sizeBytes),
-  },
+  sizeColumn("Size", (row) => row.sizeBytes, { width: "xs", hiddenOn: "phone" }),
   {
     title: "Rate",
     width: "xs",
@@ -189,9 +177,10 @@ function Readers({
   readonly polled: Polled<TopicReaders>;
 }): VNode {
   const { data, error } = polled;
-  if (error !== undefined && data === undefined)
+  const problem = data === undefined ? error?.message : data.problem;
+  if (problem !== undefined)
     return (
-      <span class="faint" title={error.message}>
+      <span class="faint" title={problem}>
         Unknown
       </span>
     );

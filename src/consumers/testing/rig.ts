@@ -56,6 +56,8 @@ export class Rig {
       topics: this.topics,
       deleteBefore: (offset) =>
         this.replica.removeBefore({ topic: CONSUMERS_TOPIC, partition: 0 }, offset),
+      changeTopic: (change) => this.replica.changeTopic({ ...change, isOfServer: true }),
+      mayProduce: () => true,
       onLeaderChange: (listener) => this.replica.onChange(listener),
       isKafkaGroup: () => Promise.resolve(false),
       clock: this.clock,

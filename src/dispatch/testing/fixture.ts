@@ -101,8 +101,10 @@ export class Fixture {
   commit(): StateEntry {
     const { bytes } = this.core.context.changes;
     const entry = this.core.takeEntry();
-    assert.ok(entry.record.length <= 1 + bytes, "the estimate of an entry is an upper bound");
-    this.log.push(entry.record);
+    const records = [entry.record, ...entry.errors.map(({ record }) => record)];
+    const length = records.reduce((sum, record) => sum + record.length, 0);
+    assert.ok(length <= 1 + bytes, "the estimate of an entry is an upper bound");
+    this.log.push(...records);
     this.begin();
     return entry;
   }

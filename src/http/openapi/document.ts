@@ -3,13 +3,11 @@
  */
 import { ERROR_CODES } from "../../base/index.ts";
 import * as limits from "../limits.ts";
-import { GROUP_PATHS, GROUP_SCHEMAS } from "./groups.ts";
-import { inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
+import { withMethods } from "./methods.ts";
+import { complete, inQuery, json, NOT_APPENDED, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 import { SEARCH_SCHEMAS, searchOperation } from "./search.ts";
-import { STATUS_PATHS, STATUS_SCHEMAS } from "./status.ts";
 import { TOPIC_PATHS, TOPIC_SCHEMAS } from "./topics.ts";
-import { TRANSACTION_PATHS, TRANSACTION_SCHEMAS } from "./transactions.ts";
 import { WORK_PATHS, WORK_SCHEMAS } from "./work.ts";
 import { PARTITIONS_HEADER } from "../origin.ts";
 
@@ -192,59 +190,43 @@ const bookRecordProperties = {
   },
 } as const;
 
-const bookProduceRequest = {
-  type: "object",
-  required: ["record"],
-  properties: {
-    record: {
-      type: "object",
-      properties: { ...bookRecordProperties, timestamp_ms: ref("WholeNumber") },
-    },
+const bookProduceRequest = complete({
+  record: {
+    type: "object",
+    properties: { ...bookRecordProperties, timestamp_ms: ref("WholeNumber") },
   },
-};
+});
 
-const bookConsumeResponse = {
-  type: "object",
-  required: ["record"],
-  properties: {
-    record: {
-      type: "object",
-      required: ["value", "offset"],
-      properties: { ...bookRecordProperties, offset: ref("Offset") },
-    },
+const bookConsumeResponse = complete({
+  record: {
+    type: "object",
+    required: ["value", "offset"],
+    properties: { ...bookRecordProperties, offset: ref("Offset") },
   },
-};
+});
 
-const server = {
-  type: "object",
-  required: ["id", "rpc_addr", "http_addr", "is_leader", "role", "high_watermark", "fsync_relaxed"],
-  properties: {
-    id: { type: "string" },
-    rpc_addr: { type: "string" },
-    http_addr: { type: "string", description: "Empty if the server has no HTTP port." },
-    is_leader: { type: "boolean" },
-    role: { type: "string", enum: ["voter", "learner"] },
-    high_watermark: {
-      description:
-        "One past the highest committed offset that the server has; null if this server does not know it.",
-      oneOf: [WHOLE, { type: "null" }],
-    },
-    fsync_relaxed: {
-      type: "boolean",
-      description: "True if the server acknowledges records before the fsync.",
-    },
+const server = complete({
+  id: { type: "string" },
+  rpc_addr: { type: "string" },
+  http_addr: { type: "string", description: "Empty if the server has no HTTP port." },
+  is_leader: { type: "boolean" },
+  role: { type: "string", enum: ["voter", "learner"] },
+  high_watermark: {
+    description:
+      "One past the highest committed offset that the server has; null if this server does not know it.",
+    oneOf: [WHOLE, { type: "null" }],
   },
-};
+  fsync_relaxed: {
+    type: "boolean",
+    description: "True if the server acknowledges records before the fsync.",
+  },
+});
 
-const servers = {
-  type: "object",
-  required: ["servers", "cluster_id", "term"],
-  properties: {
-    servers: { type: "array", items: ref("Server") },
-    cluster_id: { type: "string" },
-    term: WHOLE,
-  },
-};
+const servers = complete({
+  servers: { type: "array", items: ref("Server") },
+  cluster_id: { type: "string" },
+  term: WHOLE,
+});
 
 const offsets = {
   type: "object",
@@ -252,6 +234,10 @@ const offsets = {
   properties: {
     lowest: { description: "The lowest offset that can be read.", ...WHOLE },
     next: { description: "One past the highest committed offset.", ...WHOLE },
+    last_erasure: {
+      description: "Another number after each erasure in the partition; absent if there is none.",
+      ...ref("Offset"),
+    },
     visible_end: {
       description: "With `stable`: the offset after the last committed record.",
       ...ref("Offset"),
@@ -283,31 +269,19 @@ const topicOffsets = {
   },
 };
 
-const error = {
-  type: "object",
-  required: ["error"],
-  properties: {
-    error: {
+const error = complete({
+  error: complete({
+    code: { type: "string", enum: Object.keys(ERROR_CODES) },
+    message: { type: "string" },
+    details: {
       type: "object",
-      required: ["code", "message", "details"],
-      properties: {
-        code: { type: "string", enum: Object.keys(ERROR_CODES) },
-        message: { type: "string" },
-        details: {
-          type: "object",
-          description: "Details by name, such as the lowest and the next offset.",
-          additionalProperties: { type: "string" },
-        },
-      },
+      description: "Details by name, such as the lowest and the next offset.",
+      additionalProperties: { type: "string" },
     },
-  },
-};
+  }),
+});
 
-const status = {
-  type: "object",
-  required: ["status"],
-  properties: { status: { type: "string" } },
-};
+const status = complete({ status: { type: "string" } });
 
 function nullable(schema: { readonly $ref: string }): unknown {
   return { oneOf: [schema, { type: "null" }] };
@@ -315,11 +289,7 @@ function nullable(schema: { readonly $ref: string }): unknown {
 
 const SCHEMAS: Readonly<Record<string, unknown>> = {
   Base64: base64,
-  BookConsumeRequest: {
-    type: "object",
-    required: ["offset"],
-    properties: { offset: ref("WholeNumber") },
-  },
+  BookConsumeRequest: complete({ offset: ref("WholeNumber") }),
   BookConsumeResponse: bookConsumeResponse,
   BookProduceRequest: bookProduceRequest,
   BookProduceResponse: {
@@ -337,6 +307,12 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   },
   Error: error,
   Header: header,
+  HeldBack: {
+    description:
+      "Offsets with committed records behind an open transaction, in at most 32 partitions.",
+    type: "array",
+    items: complete({ partition: WHOLE, from: WHOLE, to: WHOLE }),
+  },
   NewRecord: newRecord,
   Offset: offset,
   Offsets: offsets,
@@ -351,9 +327,6 @@ const SCHEMAS: Readonly<Record<string, unknown>> = {
   WholeNumber: wholeNumber,
   ...SEARCH_SCHEMAS,
   ...TOPIC_SCHEMAS,
-  ...STATUS_SCHEMAS,
-  ...GROUP_SCHEMAS,
-  ...TRANSACTION_SCHEMAS,
   ...WORK_SCHEMAS,
 };
 
@@ -555,6 +528,22 @@ const getOpenApi = operation("getOpenApi", {
   content: { "application/json": { schema: { type: "object" } } },
 });
 
+const { paths, schemas } = withMethods({
+  "/": { get: consumeOne, post: produceOne },
+  "/v1/records": { get: consumeRecords, post: produceRecords },
+  "/v1/search": {
+    post: searchOperation(TOPIC_TO_READ.filter(({ name }) => name !== "topic_epoch_min")),
+  },
+  "/v1/servers": { get: getServers },
+  "/v1/offsets": { get: getOffsets },
+  ...TOPIC_PATHS,
+  ...WORK_PATHS,
+  "/healthz": { get: getHealth },
+  "/readyz": { get: getReadiness },
+  "/metrics": { get: getMetrics },
+  "/openapi.json": { get: getOpenApi },
+});
+
 export const OPENAPI: Json = {
   openapi: "3.1.0",
   info: {
@@ -578,26 +567,9 @@ export const OPENAPI: Json = {
     { name: "Transactions", description: "The open transactions of Kafka's producers." },
     { name: "Operations", description: "Health and metrics." },
   ],
-  paths: {
-    "/": { get: consumeOne, post: produceOne },
-    "/v1/records": { get: consumeRecords, post: produceRecords },
-    "/v1/search": {
-      post: searchOperation(TOPIC_TO_READ.filter(({ name }) => name !== "topic_epoch_min")),
-    },
-    "/v1/servers": { get: getServers },
-    "/v1/offsets": { get: getOffsets },
-    ...TOPIC_PATHS,
-    ...STATUS_PATHS,
-    ...GROUP_PATHS,
-    ...TRANSACTION_PATHS,
-    ...WORK_PATHS,
-    "/healthz": { get: getHealth },
-    "/readyz": { get: getReadiness },
-    "/metrics": { get: getMetrics },
-    "/openapi.json": { get: getOpenApi },
-  },
+  paths,
   components: {
-    schemas: SCHEMAS,
+    schemas: { ...SCHEMAS, ...schemas },
     headers: {
       NotAppended: {
         description: "The records were rejected before the append and are not in the log.",
@@ -606,5 +578,3 @@ export const OPENAPI: Json = {
     },
   },
 };
-
-/** The paths and schemas of the HTTP API. */

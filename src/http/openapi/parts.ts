@@ -1,7 +1,7 @@
 /** What the parts of the OpenAPI document share. */
 import { NOT_APPENDED_HEADER } from "../../api/index.ts";
 
-interface WholeSchema {
+interface WholeSchema extends Json {
   readonly type: "integer";
   readonly minimum: number;
   readonly maximum: number;

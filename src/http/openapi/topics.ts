@@ -1,29 +1,38 @@
-/** The part of the OpenAPI document about the administration of topics. */
+/** The part of the OpenAPI document for the routes of `topic-routes.ts`. */
 import * as limits from "../limits.ts";
-import { inQuery, json, NOT_APPENDED, operation, ref } from "./parts.ts";
+import { TOPIC_NAME } from "./methods.ts";
+import { complete, inQuery, json, NOT_APPENDED, operation, ref } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
 const settings = { type: "object", additionalProperties: { type: "string" } };
 
-export const COMPACTION_STATE: Json = {
+const COMPACTION_STATE: Json = {
   enum: ["enabled", "disabled"],
   description:
     "Present if `cleanup.policy` has `compact`. `settings` omits `compaction.enabled=true`.",
 };
 
-function counts(...names: readonly string[]): { required: readonly string[]; properties: Json } {
-  const properties = Object.fromEntries(names.map((name) => [name, ref("Offset")]));
-  return { required: names, properties };
-}
-
-const waiting = counts("records", "waiting_from", "waiting_bytes");
-const round = counts("time_ms", "kept_records", "removed_records", "removed_bytes");
+const COUNT = ref("Offset");
 
 const compaction = {
   type: "object",
   description: "No round of compaction has covered the records from `waiting_from` on.",
-  required: waiting.required,
-  properties: { ...waiting.properties, last_round: { type: "object", ...round } },
+  required: ["records", "waiting_from", "waiting_bytes"],
+  properties: {
+    records: COUNT,
+    waiting_from: COUNT,
+    waiting_bytes: COUNT,
+    last_round: complete({
+      time_ms: COUNT,
+      kept_records: COUNT,
+      removed_records: COUNT,
+      removed_bytes: COUNT,
+    }),
+    deferred_until_ms: {
+      description: "The time of the next round, if the topic's allowance delays it beyond its lag.",
+      ...ref("Offset"),
+    },
+  },
 };
 
 const topic = {
@@ -51,14 +60,10 @@ const topic = {
   },
 };
 
-const topics = {
-  type: "object",
-  required: ["topics", "more"],
-  properties: {
-    topics: { type: "array", items: ref("Topic") },
-    more: { type: "boolean", description: "There are more topics after the last one." },
-  },
-};
+const topics = complete({
+  topics: { type: "array", items: ref("Topic") },
+  more: { type: "boolean", description: "There are more topics after the last one." },
+});
 
 const retentionLimit = {
   description: "`unlimited` or -1: no limit. 0 deletes all records, and the answer has a warning.",
@@ -98,9 +103,7 @@ export const TOPIC_SCHEMAS: Json = {
   Topics: topics,
 };
 
-const NAME = [
-  { ...inQuery("topic", "The name of the topic.", { type: "string" }), required: true },
-];
+const NAME = [TOPIC_NAME];
 const UNKNOWN = { 404: "There is no such topic." };
 const TOO_MANY = { 429: "The cluster has no room for more partitions." };
 
@@ -118,7 +121,7 @@ function answerWith(required: Json, optional: Json = {}): Json {
   return { "application/json": { schema } };
 }
 
-export const PAGE: readonly Json[] = [
+const PAGE: readonly Json[] = [
   inQuery("prefix", "Only topics whose names begin with this.", { type: "string" }),
   inQuery("after", "Only topics whose names come after this one, to continue a list.", {
     type: "string",
@@ -161,18 +164,8 @@ const changeTopic = operation("changeTopic", {
   errorHeaders: NOT_APPENDED,
 });
 
-const deleteTopic = operation("deleteTopic", {
-  tag: "Topics",
-  summary: "Delete a topic with all its records",
-  parameters: NAME,
-  content: answerWith({ deleted: { type: "string" } }),
-  errors: UNKNOWN,
-  errorHeaders: NOT_APPENDED,
-});
-
-export const TOPIC_PATHS: Json = {
+export const TOPIC_PATHS: Readonly<Record<string, Json>> = {
   "/v1/topics": { get: getTopics, post: createTopic },
   "/v1/topics/describe": { get: describeTopic },
   "/v1/topics/change": { post: changeTopic },
-  "/v1/topics/delete": { post: deleteTopic },
 };

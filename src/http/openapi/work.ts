@@ -1,7 +1,7 @@
 /** The part of the OpenAPI document about the call of workers. */
 import { CONSUMER_ORDERS, WORK_OUTCOMES } from "../../api/index.ts";
 import * as limits from "../limits.ts";
-import { inQuery, json, operation, ref, WHOLE } from "./parts.ts";
+import { complete, inQuery, json, operation, ref, WHOLE } from "./parts.ts";
 import type { Json } from "./parts.ts";
 
 function upTo(maximum: number, description: string, minimum = 0): Json {
@@ -119,20 +119,16 @@ const request = {
   additionalProperties: false,
 };
 
-const lease = {
-  type: "object",
-  required: ["lease", "topic", "partition", "attempt", "records"],
-  properties: {
-    lease: { type: "string", description: "The token for results." },
-    topic: {
-      type: "string",
-      description: "The group's topic, or that of its dead letters after a redrive.",
-    },
-    partition: WHOLE,
-    attempt: { description: "Of the first record, from 1.", ...WHOLE },
-    records: { type: "array", minItems: 1, items: ref("Record") },
+const lease = complete({
+  lease: { type: "string", description: "The token for results." },
+  topic: {
+    type: "string",
+    description: "The group's topic, or that of its dead letters after a redrive.",
   },
-};
+  partition: WHOLE,
+  attempt: { description: "Of the first record, from 1.", ...WHOLE },
+  records: { type: "array", minItems: 1, items: ref("Record") },
+});
 
 const response = {
   type: "object",
@@ -179,4 +175,4 @@ const work = operation("work", {
   },
 });
 
-export const WORK_PATHS: Json = { "/v1/work": { post: work } };
+export const WORK_PATHS: Readonly<Record<string, Json>> = { "/v1/work": { post: work } };

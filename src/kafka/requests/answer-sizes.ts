@@ -1,6 +1,6 @@
 /**
  * The memory of answers that can be much larger than their requests: their objects and their encoded
- * bytes. It is leased before the answer is built. Permissions are not checked, so the size can be too high.
+ * bytes. It is allocated before the answer is built. Permissions are not checked, so the size can be too high.
  */
 import type { TopicState } from "../../base/index.ts";
 import { NO_TOPIC_ID } from "../../service/index.ts";

@@ -41,7 +41,7 @@ async function create(name: string, call: KafkaCall): Promise<void> {
       .catch((error: unknown) => {
         // A leader of 0.2.0 does not count topics.
         if (ProglogError.from(error).code !== "UNKNOWN_METHOD") throw error;
-        return control.ask("CreateTopic", request);
+        return control.ask("CreateTopic", request, call.access());
       });
   } catch (caught) {
     const error = ProglogError.from(caught);

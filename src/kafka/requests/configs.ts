@@ -1,4 +1,10 @@
-import { isTopicName, settingItems, settingOf, unknownTopic } from "../../base/index.ts";
+import {
+  isTopicName,
+  settingItems,
+  settingOf,
+  shownExpiry,
+  unknownTopic,
+} from "../../base/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import { brokerId } from "../brokers.ts";
 import { isAllowed } from "../call.ts";
@@ -85,7 +91,10 @@ export async function describeConfigs(
       const text = `an answer has at most ${ANSWER_ELEMENTS_MAX} settings: ask for fewer topics at once`;
       return refuse(KAFKA_ERROR.policyViolation, text);
     }
-    const configs = topicConfigs(topic.settings, votersCount);
+    const configs = topicConfigs(
+      { ...topic.settings, ...shownExpiry(topic.settings) },
+      votersCount,
+    );
     return answer(
       includeSynonyms ? configs : configs.map((one) => Object.assign({}, one, { synonyms: [] })),
     );
@@ -246,7 +255,7 @@ async function alterEach<Asked extends Resource>(
     const { control, newTopics, observer } = call.services;
     const retention = retentionChange(changed, present, newTopics.settings);
     const all = settingsForLog({ ...settings, ...retention.settings });
-    await control.ask("SetTopic", { name, partitions: 0, settings: all });
+    await control.ask("SetTopic", { name, partitions: 0, settings: all }, call.access());
     for (const setting of retention.kept) {
       const reason = `${setting} of "${name}" was reset, but the server's default would delete more records: to apply it, set that value`;
       observer.log("warn", "kafka.retention-kept", { topic: name, reason });

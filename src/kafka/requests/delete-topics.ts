@@ -36,7 +36,7 @@ export async function deleteTopics(
     const topicId = call.topicId(name);
     // The topic may be deleted and created again before the leader decides.
     const topicEpoch = topic.name === null ? call.topics.named(name)?.id : undefined;
-    await call.services.control.ask("DeleteTopic", { name, topicEpoch });
+    await call.services.control.ask("DeleteTopic", { name, topicEpoch }, call.access());
     return { deleted: { name, topicId } };
   });
   // The client may ask this server for the topics next.

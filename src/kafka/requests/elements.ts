@@ -1,5 +1,5 @@
 /** What requests about many topics, partitions or groups share. */
-import { ProglogError } from "../../base/index.ts";
+import { invalid } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { ownTurn } from "../long-steps.ts";
 
@@ -20,8 +20,7 @@ export function checkElementCount<List>(
 ): number {
   const count = lists.reduce((sum, list) => sum + lengthOf(list), 0);
   if (count <= ANSWER_ELEMENTS_MAX) return count;
-  const message = `${api} names ${count} elements; the limit is ${ANSWER_ELEMENTS_MAX}`;
-  throw new ProglogError("INVALID_ARGUMENT", message);
+  throw invalid(`${api} names ${count} elements; the limit is ${ANSWER_ELEMENTS_MAX}`);
 }
 
 /**

@@ -1,4 +1,10 @@
-import { batchBaseOffset, batchEndOffset, isGapBatch, ProglogError } from "../../base/index.ts";
+import {
+  batchBaseOffset,
+  batchEndOffset,
+  isGapBatch,
+  onAbort,
+  ProglogError,
+} from "../../base/index.ts";
 import type { Isolation } from "../../base/index.ts";
 import type { CallAccess, PartitionReader } from "../../service/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
@@ -187,10 +193,10 @@ class Reads {
     this.#subscriptions ??= this.#all.map((read) => read.onCommit(wake));
     return new Promise((resolve) => {
       const timer = setTimeout(wake, ms);
-      this.#ending.addEventListener("abort", wake);
+      const release = onAbort(this.#ending, wake);
       this.#wake = () => {
         clearTimeout(timer);
-        this.#ending.removeEventListener("abort", wake);
+        release();
         this.#wake = undefined;
         resolve();
       };

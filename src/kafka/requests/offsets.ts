@@ -47,6 +47,7 @@ export async function listOffsets(
   const access = call.access();
   const search = {
     subject: call.origin.subject,
+    observer: call.services.observer,
     isolation: isolationOf(isolationLevel),
     endMs: performance.now() + limits.kafkaSearchMs,
     signal: call.ending,

@@ -3,9 +3,8 @@ import {
   checkNewTopicSettings,
   checkTopicSettings,
   isInternalName,
-  isUnlimited,
   ProglogError,
-  RETENTION_SETTINGS,
+  withNumericRetention,
 } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
 import { isAllowed } from "../call.ts";
@@ -19,11 +18,11 @@ export function settingsOf(
   configs: readonly { readonly name: string; readonly value: string | null }[],
 ): GivenSettings {
   // The log takes an empty value for a removal, and a space for an empty list.
-  const valueOf = (name: string, value: string | null): string | null => {
-    if (name === "cleanup.policy" && value === "") return " ";
-    return isUnlimited(value) && RETENTION_SETTINGS.some((each) => each === name) ? "-1" : value;
-  };
-  return Object.fromEntries(configs.map(({ name, value }) => [name, valueOf(name, value)]));
+  const valueOf = (name: string, value: string | null): string | null =>
+    name === "cleanup.policy" && value === "" ? " " : value;
+  return withNumericRetention(
+    Object.fromEntries(configs.map(({ name, value }) => [name, valueOf(name, value)])),
+  );
 }
 
 /** The settings for the log, where an empty value removes one. */

@@ -57,7 +57,7 @@ export async function createTopics(
       ...factorSettings(factors),
     };
     if (!validateOnly)
-      await call.services.control.ask("CreateTopic", { name, partitions, settings });
+      await call.services.control.ask("CreateTopic", { name, partitions, settings }, call.access());
     const counts = { numPartitions: partitions, replicationFactor: factors[0] ?? voters.length };
     return shown.isFull
       ? { ...counts, configs: null, topicConfigErrorCode: KAFKA_ERROR.policyViolation }
@@ -140,7 +140,11 @@ export async function createPartitions(
     const factors = added.length === 0 ? [] : [...factorsOf(topic, voters.length), ...added];
     const settings = factorSettings(factors.slice(0, count));
     if (validateOnly) return {};
-    await call.services.control.ask("SetTopic", { name, partitions: count, settings });
+    await call.services.control.ask(
+      "SetTopic",
+      { name, partitions: count, settings },
+      call.access(),
+    );
     return {};
   });
   await call.topics.readBarrier(call.ending).catch(() => undefined);
@@ -163,7 +167,7 @@ export async function deleteRecords(
       try {
         const before = offset === END ? log.highWatermark : offset;
         const request = { log: name, offset: before, partition: partitionIndex };
-        const { lowest } = await call.services.control.ask("DeleteBefore", request);
+        const { lowest } = await call.services.control.ask("DeleteBefore", request, call.access());
         return { partitionIndex, lowWatermark: lowest, errorCode: KAFKA_ERROR.none };
       } catch (error) {
         return refuse(adminErrorOf(ProglogError.from(error)));

@@ -5,7 +5,7 @@ import {
   ProglogError,
   transactionRefusalOf,
 } from "../../base/index.ts";
-import type { ProducerIdentity, TopicPartition } from "../../base/index.ts";
+import type { AddToTransaction, TopicPartition } from "../../base/index.ts";
 import type { RequestOf, ResponseOf } from "../api.ts";
 import type { KafkaCall } from "../call.ts";
 import { coordinatorErrorOf, KAFKA_ERROR } from "../errors.ts";
@@ -178,9 +178,9 @@ function senderOf(
   { transactionalId, producerId: id, producerEpoch: epoch }: ProducerRequest,
   call: KafkaCall,
   isVersion2: boolean,
-): { transactionalId: string; producer: ProducerIdentity; connection: number | undefined } {
+): Pick<AddToTransaction, "transactionalId" | "producer" | "connection" | "client"> {
   const connection = isVersion2 ? undefined : call.connection.number;
-  return { transactionalId, producer: { id, epoch }, connection };
+  return { transactionalId, producer: { id, epoch }, connection, client: call.connection.client };
 }
 
 /** Throws if the client has abandoned the connection, which closes it. */

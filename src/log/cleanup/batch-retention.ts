@@ -9,8 +9,7 @@ import { comparePartitions, DEFAULT_PARTITION } from "../format/topic-entry.ts";
 import type { PartitionId, Removal } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import { readTwice } from "../read/reader.ts";
-import type { TopicReader } from "../read/topic-reader.ts";
-import type { FoundBatch } from "../read/topic-reader.ts";
+import type { BatchFinder, FoundBatch } from "../read/batch-finder.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
@@ -19,8 +18,6 @@ import { TOPIC_ROWS } from "../topics/topic-table.ts";
 import type { Partition, TopicRow } from "../topics/topic-table.ts";
 import type { TimeRange } from "./segment-ages.ts";
 
-/** Topics or partitions that are looked at in one turn of the event loop. */
-const LOOKS_PER_TURN = 5_000;
 /** Reads begin with one batch, because often no more is due, and grow to this size. */
 const READ_BYTES_MAX = 128 * 1024;
 
@@ -79,16 +76,16 @@ const NEVER: TimeRange = { from: 0, to: -Infinity };
 export class BatchRetention {
   readonly #segments: SegmentList;
   readonly #committed: CommittedTopics;
-  readonly #reader: TopicReader;
+  readonly #finder: BatchFinder;
   readonly #fronts = new WeakMap<Partition, Front>();
   /** The last partition of a pass that ended early. */
   #resumeAfter: PartitionId = DEFAULT_PARTITION;
   #passes = 0;
 
-  constructor(segments: SegmentList, committed: CommittedTopics, reader: TopicReader) {
+  constructor(segments: SegmentList, committed: CommittedTopics, finder: BatchFinder) {
     this.#segments = segments;
     this.#committed = committed;
-    this.#reader = reader;
+    this.#finder = finder;
   }
 
   async planRemovals({ olderThan, mayContinue }: BatchRetentionPass): Promise<Removal[]> {
@@ -100,12 +97,12 @@ export class BatchRetention {
     this.#passes += 1;
     let looks = 0;
     topics: for (const topic of this.#committed.table.all) {
-      if (++looks % LOOKS_PER_TURN === 0) await nextTurn();
+      if (++looks % limits.looksPerTurn === 0) await nextTurn();
       const { settings } = topic;
       const rule = topic.id < resumeAfter.topicId ? undefined : ruleOf(settings, pass);
       if (rule === undefined) continue;
       for (const partition of topic.partitions) {
-        if (++looks % LOOKS_PER_TURN === 0) await nextTurn();
+        if (++looks % limits.looksPerTurn === 0) await nextTurn();
         if (comparePartitions(partition, resumeAfter) <= 0) continue;
         const isDue = this.#isDue(partition, rule);
         const { copy } = partition;
@@ -171,7 +168,7 @@ export class BatchRetention {
         this.#pause(front, error, pass),
       );
     }
-    // Own batches whose size is not known exactly do not count, so that too few records never stay.
+    // Own batches count only if their exact size is known. An estimate could remove too many records.
     const removal = await this.#plan(
       copy,
       ruleWith(own.removedBytes ?? origin.appendedBytes),
@@ -261,7 +258,7 @@ export class BatchRetention {
   /** The first place from `offset` on for which the size of all earlier batches is stored. */
   async #knownPlace(partition: Partition, offset: number, pass: Pass): Promise<TopicRow> {
     const { nextOffset, appendedBytes } = partition;
-    const segment = await this.#reader.segmentWith(partition, offset);
+    const segment = await this.#finder.segmentWith(partition, offset);
     for (const each of [segment, segment && this.#segments.after(segment)]) {
       if (each === undefined) continue;
       if (!pass.states.has(each)) {
@@ -287,7 +284,7 @@ export class BatchRetention {
     for (let next = from; next < limitOffset && canRead(pass);) {
       let passedBytes = 0;
       const options = { maxBytes, limitOffset, onRead: (bytes: number) => (passedBytes += bytes) };
-      const read = (): Promise<FoundBatch[]> => this.#reader.read(partition, next, options);
+      const read = (): Promise<FoundBatch[]> => this.#finder.read(partition, next, options);
       const batches = await readTwice(next, () => partition.ownLowestOffset, read);
       const ownBytes = batches.reduce((sum, { batch }) => sum + batch.length, 0);
       pass.leftBytes -= Math.max(ownBytes, passedBytes, limits.retentionReadBytesMin);

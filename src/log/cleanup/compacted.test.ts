@@ -10,7 +10,7 @@ import { seededRandom } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
 import type { Log } from "../log.ts";
 import type { LogOptions } from "../options.ts";
-import { awaitsCopy } from "../read/topic-reader.ts";
+import { awaitsCopy } from "../read/batch-finder.ts";
 import { emptiedTopics } from "./topic-retention.ts";
 
 const OPTIONS = { segmentBytesMax: 8_000 } satisfies Partial<LogOptions>;

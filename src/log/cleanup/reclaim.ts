@@ -1,4 +1,11 @@
-import { isError, ProglogError, TOPICS_LEVEL } from "../../base/index.ts";
+import {
+  errorText,
+  hasCode,
+  isError,
+  ProglogError,
+  TOPICS_LEVEL,
+  untilAborted,
+} from "../../base/index.ts";
 import type { ReclaimStatus } from "../../base/index.ts";
 import type { Hold } from "../copy/hold.ts";
 import type { Control } from "../format/control-entries.ts";
@@ -50,9 +57,9 @@ interface Rewriting {
 }
 
 /**
- * Gives back the space of removed records, and rewrites segments with erased ones. All topics share the segments, so a segment is deleted
- * only when no topic has records in it. Until then, it is rewritten without its removed records if
- * they are a large part of it.
+ * Frees the space of removed records, and rewrites segments with erased ones. All topics share the
+ * segments, so a segment is deleted only when no topic has records in it. Until then, it is rewritten
+ * without its removed records if they are a large part of it.
  *
  * Only committed removals count, and only sealed segments are rewritten, at a limited rate. Each
  * replica does this for itself: entries keep everything that other replicas compare or compute.
@@ -228,7 +235,7 @@ export class Reclaim {
       return await this.#rewriteNow(segment, pause, true);
     } catch (error) {
       // If the log was changed meanwhile, the next step tries again. Otherwise, the next round does.
-      const isChanged = error instanceof ProglogError && error.code === "UNAVAILABLE";
+      const isChanged = hasCode(error, "UNAVAILABLE");
       if (!isChanged) this.#deps.erased.failed(segment);
       throw error;
     }
@@ -297,7 +304,7 @@ export class Reclaim {
     // The log can be closed while its segments are compared.
     if (this.#stop.signal.aborted) return false;
     const stop = new AbortController();
-    const stopped = aborted(stop.signal);
+    const stopped = untilAborted(stop.signal);
     const paced: Pause = async (bytes) => {
       if (!stop.signal.aborted) await Promise.race([pause(bytes), stopped]);
       stop.signal.throwIfAborted();
@@ -384,8 +391,7 @@ export class Reclaim {
     if (code === "STORAGE_FAILED") onFailed(error as ProglogError);
     // The segment was changed or deleted meanwhile. The next round looks at it again.
     if (code === "STORAGE_FAILED" || code === "UNAVAILABLE") return;
-    const reason = isError(error) ? error.message : String(error);
-    options.observer.log("warn", "log.rewrite-failed", { reason });
+    options.observer.log("warn", "log.rewrite-failed", { reason: errorText(error) });
   }
 
   /** Limits the rate. */
@@ -403,11 +409,4 @@ export class Reclaim {
 function savedIn(segment: Segment, { head }: Segment): number {
   if (head.previousFirstIndex !== segment.firstIndex) return 0;
   return Math.max(0, head.previousBytes - segment.sizeBytes);
-}
-
-/** Resolves when the signal is aborted. */
-function aborted(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    signal.addEventListener("abort", () => resolve(), { once: true });
-  });
 }

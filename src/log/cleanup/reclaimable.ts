@@ -3,12 +3,10 @@ import { DEFAULT_TOPIC_ID } from "../../base/index.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
 import { ENTRY_HEADER_BYTES } from "../format/entry.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { TopicRows } from "../segment/side-search.ts";
 import type { TopicTable } from "../topics/topic-table.ts";
-
-/** Partitions that are looked at in one turn of the event loop. */
-const LOOKS_PER_TURN = 5_000;
 
 /** What is removed: records of topics as the table says, and those of `default` below an offset. */
 export interface Removed {
@@ -66,7 +64,7 @@ export async function topicBytesBetween(
   let keptBytes = 0;
   let former = 0;
   for (let row = 0; row < after.count; row++) {
-    if (row % LOOKS_PER_TURN === LOOKS_PER_TURN - 1) await nextTurn();
+    if (row % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
     const { nextOffset, appendedBytes, ...id } = after.at(row);
     // Both are sorted.
     while (former < before.count && comparePartitions(before.at(former), id) < 0) former += 1;

@@ -3,7 +3,7 @@ import type { Entry } from "../../base/index.ts";
 import type { Disk } from "../disk/disk.ts";
 import { isForRun, packRun, runBytes, withoutRemoved } from "../format/emptied-entries.ts";
 import type { IsRemoved } from "../format/emptied-entries.ts";
-import { frameBytes, writeEntry, withPayload } from "../format/entry.ts";
+import { frameOf, withPayload } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import { Replacement } from "../segment/replacement.ts";
 import type { CheckedFile, Pause } from "../segment/replacement.ts";
@@ -128,10 +128,4 @@ class EntryWriter {
     this.#run = [];
     this.#runBytes = 0;
   }
-}
-
-function frameOf(entry: Entry): Uint8Array {
-  const frame = new Uint8Array(frameBytes(entry.payload.length));
-  writeEntry(frame, 0, entry);
-  return frame;
 }

@@ -1,5 +1,5 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { isDeletedWhenEmpty, retentionOf } from "../../base/index.ts";
+import { expiryOf, isDeletedWhenEmpty, retentionOf } from "../../base/index.ts";
 import type { Removal } from "../format/topic-entry.ts";
 import * as limits from "../limits.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -13,8 +13,6 @@ import type { TimeRange } from "./segment-ages.ts";
 const STATES_READ_MAX = 8;
 /** Removals in one entry. */
 export const REMOVALS_MAX = 10_000;
-/** Topics or partitions that are looked at in one turn of the event loop. */
-const LOOKS_PER_TURN = 5_000;
 
 /**
  * Finds the old records of topics that can be removed, and the segments that still contain records
@@ -97,9 +95,9 @@ export class TopicRetention {
     return firstIndex <= this.#committed.index + 1;
   }
 
-  /** Lets others run from time to time, because there may be 100,000 topics. */
+  /** Yields to the event loop from time to time, because there may be 100,000 topics. */
   #look(): Promise<void> | undefined {
-    this.#looks = (this.#looks + 1) % LOOKS_PER_TURN;
+    this.#looks = (this.#looks + 1) % limits.looksPerTurn;
     return this.#looks === 0 ? nextTurn() : undefined;
   }
 
@@ -108,7 +106,7 @@ export class TopicRetention {
    * whole segments, and all records of a partition whose last one is too old. Retention never passes
    * the stable offset.
    */
-  async planRemovals({ agesMs, olderThan }: TopicAges): Promise<Removal[]> {
+  async planRemovals({ agesMs, olderThan, term }: TopicAges): Promise<Removal[]> {
     const all = this.#segments.all.filter((segment) => this.#isCommittedBefore(segment));
     const oldEnds = new Map<number, number>();
     const oldEndOf = (retentionMs: number): number => {
@@ -118,8 +116,8 @@ export class TopicRetention {
       oldEnds.set(retentionMs, end);
       return end;
     };
-    const oldTimes = new Map<number, ReturnType<typeof olderThan>>();
-    const oldOf = (retentionMs: number): ReturnType<typeof olderThan> => {
+    const oldTimes = new Map<number, TimeRange>();
+    const oldOf = (retentionMs: number): TimeRange => {
       const known = oldTimes.get(retentionMs) ?? olderThan(retentionMs);
       oldTimes.set(retentionMs, known);
       return known;
@@ -133,13 +131,17 @@ export class TopicRetention {
       const looked = this.#look();
       if (looked !== undefined) await looked;
       const { retentionMs, retentionBytes } = retentionOf(topic.settings);
-      if (retentionMs < 0 && retentionBytes < 0) continue;
+      const expiry = expiryOf(topic.settings);
+      if (retentionMs < 0 && retentionBytes < 0 && expiry === undefined) continue;
       const oldEnd = retentionMs < 0 ? 0 : Math.min(oldEndOf(retentionMs), all.length - 1);
       const old = retentionMs < 0 ? undefined : oldOf(retentionMs);
       for (const partition of topic.partitions) {
         if (partition.lowestOffset === partition.nextOffset) continue;
         const { lastAppendedAt } = partition;
-        const isOld = old !== undefined && lastAppendedAt >= old.from && lastAppendedAt < old.to;
+        const isOld =
+          isWithin(old, lastAppendedAt) ||
+          (expiry?.term === term &&
+            isWithin(oldOf(expiry.keptMs), Math.max(expiry.atMs, lastAppendedAt)));
         if (isOld && partition.stableOffset === partition.nextOffset) {
           removals.push(removalOfAll(partition));
           if (removals.length === REMOVALS_MAX) return removals;
@@ -195,13 +197,24 @@ export class TopicRetention {
 
 /** What retention by time needs to know. */
 export interface TopicAges {
+  /** The term of the leader, for an `Expiry`. */
+  readonly term: number;
   /** The ages of all closed segments, oldest first. */
   readonly agesMs: (limitMs: number) => readonly number[];
   /** The times of entries that are older than the limit. */
   readonly olderThan: (limitMs: number) => TimeRange;
 }
 
-function removalOfAll({ topicId, partition, nextOffset, appendedBytes }: Partition): Removal {
+function isWithin(range: TimeRange | undefined, timeMs: number): boolean {
+  return range !== undefined && timeMs >= range.from && timeMs < range.to;
+}
+
+export function removalOfAll({
+  topicId,
+  partition,
+  nextOffset,
+  appendedBytes,
+}: Partition): Removal {
   return { topicId, partition, offset: nextOffset, removedBytes: appendedBytes };
 }
 
@@ -210,7 +223,7 @@ export async function emptiedTopics({ all }: TopicTable): Promise<Topic[]> {
   const emptied: Topic[] = [];
   let looks = 0;
   for (const topic of all) {
-    if (++looks % LOOKS_PER_TURN === 0) await nextTurn();
+    if (++looks % limits.looksPerTurn === 0) await nextTurn();
     if (isEmptied(topic)) emptied.push(topic);
     if (emptied.length === limits.topicsEmptiedMax) break;
   }
@@ -220,7 +233,7 @@ export async function emptiedTopics({ all }: TopicTable): Promise<Topic[]> {
 /** Whether a topic had records that are all removed, and its settings then delete it. */
 export function isEmptied(topic: Topic): boolean {
   return (
-    isDeletedWhenEmpty(topic.settings) &&
+    (isDeletedWhenEmpty(topic.settings) || expiryOf(topic.settings) !== undefined) &&
     topic.partitions.every((each) => each.lowestOffset === each.nextOffset) &&
     topic.partitions.some((each) => each.nextOffset > 0)
   );

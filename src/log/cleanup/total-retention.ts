@@ -3,13 +3,11 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import { allowsDeletion, compactionOf, isInternalTopic } from "../../base/index.ts";
 import type { TopicSettings } from "../../base/index.ts";
 import type { Removal } from "../format/topic-entry.ts";
+import * as limits from "../limits.ts";
 import type { Segment } from "../segment/segment.ts";
 import type { CommittedTopics } from "../topics/committed-topics.ts";
 import type { Partition } from "../topics/topic-table.ts";
 import { dropCountMax } from "./retention.ts";
-
-/** Partitions that are looked at in one turn of the event loop. */
-const LOOKS_PER_TURN = 5_000;
 
 export interface TotalRule {
   readonly bytesMax: number;
@@ -72,7 +70,7 @@ export async function planTotalCut(
   const compacted = new Set<Partition>();
   const internalTopics: string[] = [];
   for (let at = 0; at < before.count; at++) {
-    if (at % LOOKS_PER_TURN === LOOKS_PER_TURN - 1) await nextTurn();
+    if (at % limits.looksPerTurn === limits.looksPerTurn - 1) await nextTurn();
     const row = before.at(at);
     const found = committed.table.partition(row);
     if (found === undefined || row.nextOffset <= found.ownLowestOffset) continue;

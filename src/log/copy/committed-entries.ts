@@ -1,4 +1,4 @@
-import { assert, ProglogError } from "../../base/index.ts";
+import { assert, ProglogError, throwIfAborted } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import { isDiskError, unreadable } from "../disk/disk-errors.ts";
 import type { SideState } from "../format/control-entries.ts";
@@ -6,6 +6,8 @@ import { markerOf } from "../format/side-file.ts";
 import type { PrefixMarker } from "../format/side-file.ts";
 import * as limits from "../limits.ts";
 import type { Reader } from "../read/reader.ts";
+import { removedBatches } from "../read/removed-batches.ts";
+import type { StoredBatch } from "../read/removed-batches.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 import type { SegmentList } from "../segment/segment-list.ts";
@@ -15,7 +17,11 @@ import type { Hold } from "./hold.ts";
 import { ReplayedState } from "./replayed-state.ts";
 
 export interface CommittedEntriesDeps {
-  readonly log: { readonly commitIndex: number; readonly syncedIndex: number };
+  readonly log: {
+    readonly commitIndex: number;
+    readonly syncedIndex: number;
+    readonly lowestOffset: number;
+  };
   readonly segments: SegmentList;
   readonly reader: Reader;
   readonly committed: CommittedTopics;
@@ -69,7 +75,7 @@ export class CommittedEntries {
     if (start.firstIndex === index) return { ...start, commitIndex: index - 1 };
     const state = new ReplayedState(start, above);
     while (state.cursor.index < index) {
-      if (signal?.aborted === true) throw ProglogError.from(signal.reason, "CANCELLED");
+      throwIfAborted(signal);
       for (const entry of await this.#read(state.cursor.index, index - 1)) state.apply(entry);
     }
     return state.marker();
@@ -86,6 +92,11 @@ export class CommittedEntries {
       if (erasing !== undefined) entries[at] = await erasing.catch(keeping(entry));
     }
     return entries;
+  }
+
+  /** See `removedBatches`. They can have the content of erased records. */
+  removedBatches(topicIds: readonly number[]): AsyncIterable<StoredBatch> {
+    return removedBatches(this.#deps, topicIds);
   }
 
   async #markerUpTo(index: number): Promise<PrefixMarker> {

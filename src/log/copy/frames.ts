@@ -14,7 +14,7 @@ import {
   writeEntryHeader,
 } from "../format/entry.ts";
 import * as limits from "../limits.ts";
-import { cursorAfter } from "../segment/scan.ts";
+import { continues, cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 
 /** Whole frames with at least one entry. */
@@ -163,8 +163,7 @@ export class FrameReader {
       if (total === 0) break;
       if (!frameIsIntact(bytes, at, total)) throw this.#invalid("has a wrong checksum");
       const frame = readFrame(bytes, at, total);
-      const { index, offset, term } = this.#cursor ?? cursorBefore(frame);
-      if (frame.index !== index || frame.baseOffset !== offset || frame.term < term)
+      if (this.#cursor !== undefined && !continues(frame, this.#cursor))
         throw this.#invalid("does not continue the entries before it");
       const isRun = frame.type === ENTRY_TYPE.emptied;
       for (const entry of isRun ? unpackRun(frame) : [supportedEntry(frame, bytes, at)]) {
@@ -182,8 +181,4 @@ export class FrameReader {
     const index = this.#cursor?.index;
     return this.#damaged(`${index === undefined ? "an entry" : `entry ${index}`} ${why}`);
   }
-}
-
-function cursorBefore({ index, baseOffset, term, appendedAt }: Entry): Cursor {
-  return { index, offset: baseOffset, term, appendedAt };
 }

@@ -3,6 +3,7 @@ import type { Entry } from "../../base/index.ts";
 import { controlAfter, controlOf, noSideState } from "../format/control-entries.ts";
 import type { Control, SideState } from "../format/control-entries.ts";
 import type { PrefixMarker } from "../format/side-file.ts";
+import { cursorOfMarker } from "../format/side-file.ts";
 import { cursorAfter } from "../segment/scan.ts";
 import type { Cursor } from "../segment/scan.ts";
 import { LogState } from "../topics/log-state.ts";
@@ -53,10 +54,4 @@ export class ReplayedState {
       state: this.#state.encode(),
     };
   }
-}
-
-/** The position before the first entry after a marker. */
-export function cursorOfMarker(marker: PrefixMarker): Cursor {
-  const { firstIndex, nextOffset, previousTerm, appendedAt } = marker;
-  return { index: firstIndex, offset: nextOffset, term: previousTerm, appendedAt };
 }

@@ -1,6 +1,6 @@
 import { rmdir } from "node:fs/promises";
 import { dirname, join, resolve } from "node:path";
-import { assert, ProglogError, systemRandom } from "../../base/index.ts";
+import { assert, hasCode, ProglogError, systemRandom } from "../../base/index.ts";
 import type { Observer, Random } from "../../base/index.ts";
 import { retryingDisk, SpareDescriptors } from "../disk/descriptor-retry.ts";
 import { directoryError } from "../disk/disk-errors.ts";
@@ -71,6 +71,8 @@ export interface DataDirectoryOptions {
   readonly observer?: Observer | undefined;
 }
 
+type Names = Pick<Meta, "name" | "clusterName" | "replicaId">;
+
 /** The data directory of a replica, in use by this process. */
 export interface DataDirectory extends AsyncDisposable {
   /** The absolute path. */
@@ -96,7 +98,7 @@ export interface DataDirectory extends AsyncDisposable {
    */
   leaveCluster(): Promise<string>;
   /** Gives a restored directory its final names, with the replica id that they have in the log. */
-  name(names: Pick<Meta, "name" | "clusterName" | "replicaId">): Promise<void>;
+  name(names: Names): Promise<void>;
   /** Call this once the log is durable. After that, a missing log is a data loss. */
   finishFirstStart(): Promise<void>;
   /** Deletes the files that an incomplete restore has written. */
@@ -135,14 +137,14 @@ export async function openDataDirectory(
     }
     const lock = isReal ? await take(directory, readOnly) : undefined;
     try {
-      const { meta, fresh } = await (options.restores === true
+      const identity = await (options.restores === true
         ? beginRestore(disk, directory, options)
         : identify(disk, directory, options));
       await disk.makeDirectory(join(directory, LOGS, DEFAULT_LOG));
       // Also if everything exists: a process that was killed may have created it without an fsync.
       await disk.syncDirectory(join(directory, LOGS));
       await disk.syncDirectory(directory);
-      return new HeldDirectory(disk, directory, { meta, fresh, lock, spares });
+      return new HeldDirectory(disk, directory, identity, lock, spares);
     } catch (error) {
       await lock?.release();
       throw error;
@@ -239,11 +241,13 @@ async function isThere(disk: Disk, directory: string, mustBeReadable: boolean): 
   }
 }
 
+type Identity = Pick<DataDirectory, "meta" | "fresh">;
+
 async function identify(
   disk: Disk,
   directory: string,
   options: DataDirectoryOptions,
-): Promise<{ readonly meta: Meta; readonly fresh: boolean }> {
+): Promise<Identity> {
   const path = join(directory, META_FILE);
   const names = await disk.list(directory);
   if (names.includes(META_FILE)) {
@@ -271,7 +275,7 @@ async function createIdentity(
   disk: Disk,
   directory: string,
   options: DataDirectoryOptions,
-): Promise<{ readonly meta: Meta; readonly fresh: boolean }> {
+): Promise<Identity> {
   const { clusterName = "proglog", nameIfNew = "local", random = systemRandom } = options;
   const clusterId = options.waitsIfNew === true ? "" : newClusterId(random);
   const meta = newMeta({ clusterName, clusterId, name: options.name ?? nameIfNew }, random);
@@ -288,7 +292,7 @@ async function beginRestore(
   disk: Disk,
   directory: string,
   options: DataDirectoryOptions,
-): Promise<{ readonly meta: Meta; readonly fresh: boolean }> {
+): Promise<Identity> {
   const names = (await disk.list(directory)).filter((name) => !IGNORED_FILE.test(name));
   if (names.length === 0) {
     const path = join(directory, META_FILE);
@@ -296,7 +300,7 @@ async function beginRestore(
     await disk.rename(`${path}${NEXT}`, path);
   } else if (!names.includes(META_FILE) || !(await hasIncompleteRestore(disk, directory))) {
     const found = names.includes(META_FILE) ? "the log of a server" : JSON.stringify(names[0]);
-    const text = `${directory} is not empty, it has ${found}: a restore needs an empty directory`;
+    const text = `${directory} is not empty, it has ${found}: a restore needs an empty directory. Use another one, or move these files aside`;
     throw new ProglogError("CONFIGURATION", text, { details: { directory } });
   }
   await disk.syncDirectory(directory);
@@ -336,7 +340,7 @@ async function unfinishedMeta(disk: Disk, path: string): Promise<Meta | undefine
     await writeDurably(disk, path, bytes, "write");
     return meta;
   } catch (error) {
-    if (error instanceof ProglogError && error.code === "UNSUPPORTED_FORMAT") return undefined;
+    if (hasCode(error, "UNSUPPORTED_FORMAT")) return undefined;
     throw error;
   }
 }
@@ -401,35 +405,24 @@ function refuseOther(directory: string, meta: Meta, configured: DataDirectoryOpt
 class HeldDirectory implements DataDirectory {
   readonly path: string;
   readonly disk: Disk;
-  #meta: Meta;
-  #fresh: boolean;
+  meta: Meta;
+  fresh: boolean;
   readonly #lock: DirectoryLock | undefined;
   readonly #spares: SpareDescriptors | undefined;
 
   constructor(
     disk: Disk,
     path: string,
-    found: {
-      readonly meta: Meta;
-      readonly fresh: boolean;
-      readonly lock: DirectoryLock | undefined;
-      readonly spares: SpareDescriptors | undefined;
-    },
+    found: Identity,
+    lock: DirectoryLock | undefined,
+    spares: SpareDescriptors | undefined,
   ) {
     this.disk = disk;
     this.path = path;
-    this.#meta = found.meta;
-    this.#fresh = found.fresh;
-    this.#lock = found.lock;
-    this.#spares = found.spares;
-  }
-
-  get meta(): Meta {
-    return this.#meta;
-  }
-
-  get fresh(): boolean {
-    return this.#fresh;
+    this.meta = found.meta;
+    this.fresh = found.fresh;
+    this.#lock = lock;
+    this.#spares = spares;
   }
 
   get isLocked(): boolean {
@@ -447,37 +440,33 @@ class HeldDirectory implements DataDirectory {
   }
 
   async joinCluster(clusterId: string): Promise<void> {
-    assert(this.#meta.clusterId === "" && !this.#fresh, "the directory belongs to no cluster yet");
+    assert(this.meta.clusterId === "" && !this.fresh, "the directory belongs to no cluster yet");
     await this.#setMeta({ clusterId });
   }
 
   async leaveCluster(): Promise<string> {
-    assert(this.#meta.clusterId !== "" && !this.#fresh, "the directory belongs to a cluster");
+    assert(this.meta.clusterId !== "" && !this.fresh, "the directory belongs to a cluster");
     const clusterId = newClusterId(systemRandom);
     await this.#setMeta({ clusterId });
     return clusterId;
   }
 
-  async name({
-    name,
-    clusterName,
-    replicaId,
-  }: Pick<Meta, "name" | "clusterName" | "replicaId">): Promise<void> {
+  async name({ name, clusterName, replicaId }: Names): Promise<void> {
     await this.#setMeta({ name, clusterName, replicaId });
     await unlinkIfThere(this.disk, join(this.path, UNNAMED_FILE));
     await this.disk.syncDirectory(this.path);
   }
 
   async #setMeta(changed: Partial<Meta>): Promise<void> {
-    const meta = { ...this.#meta, ...changed };
+    const meta = { ...this.meta, ...changed };
     await this.replaceSmallFile(META_FILE, encodeMeta(meta));
-    this.#meta = meta;
+    this.meta = meta;
   }
 
   async finishFirstStart(): Promise<void> {
-    if (!this.#fresh) return;
+    if (!this.fresh) return;
     await this.#rename(UNFINISHED_META_FILE, META_FILE);
-    this.#fresh = false;
+    this.fresh = false;
   }
 
   async #rename(from: string, to: string): Promise<void> {
@@ -491,14 +480,14 @@ class HeldDirectory implements DataDirectory {
   }
 
   async emptyLogs(): Promise<void> {
-    assert(this.#fresh, "the log is not complete");
+    assert(this.fresh, "the log is not complete");
     await emptyLogs(this.disk, this.path);
   }
 
   async remove(): Promise<void> {
     // If the removal is interrupted, the rest must not look like a lost log.
-    if (!this.#fresh) await this.#rename(META_FILE, UNFINISHED_META_FILE);
-    this.#fresh = true;
+    if (!this.fresh) await this.#rename(META_FILE, UNFINISHED_META_FILE);
+    this.fresh = true;
     const logs = join(this.path, LOGS);
     const directories = await emptyLogs(this.disk, this.path);
     // Removed last, because a log without its identity is refused.

@@ -42,39 +42,26 @@ export async function openSocketDirectory(
 ): Promise<SocketDirectory> {
   const descriptor = await promisify(fs.open)(directory, "r");
   const closeDescriptor = (): Promise<void> => promisify(fs.close)(descriptor);
+  const through = (path: string): SocketDirectory => ({
+    path,
+    socketPath: (name) => join(path, name),
+    remove: (name) => unlink(join(path, name)).catch(() => undefined),
+    releaseLink: () => Promise.resolve(),
+    close: closeDescriptor,
+  });
   const byDescriptor = `/proc/self/fd/${descriptor}`;
   try {
-    if (await isThere(byDescriptor)) {
-      return socketDirectory(byDescriptor, byDescriptor, { close: closeDescriptor });
-    }
-    if (isShortEnough(directory, nameBytesMax)) {
-      return socketDirectory(directory, directory, { close: closeDescriptor });
-    }
+    if (await isThere(byDescriptor)) return through(byDescriptor);
+    if (isShortEnough(directory, nameBytesMax)) return through(directory);
     const folder = await makeLinkFolder(directory, nameBytesMax);
     const releaseLink = (): Promise<void> => removeLinkFolder(folder);
     const close = (): Promise<void> => releaseLink().finally(closeDescriptor);
-    return socketDirectory(directory, join(folder, LINK), { close, releaseLink });
+    const socketPath = (name: string): string => join(folder, LINK, name);
+    return { ...through(directory), socketPath, releaseLink, close };
   } catch (error) {
     await closeDescriptor();
     throw error;
   }
-}
-
-function socketDirectory(
-  path: string,
-  socketsAt: string,
-  {
-    close,
-    releaseLink = () => Promise.resolve(),
-  }: Pick<SocketDirectory, "close"> & Partial<Pick<SocketDirectory, "releaseLink">>,
-): SocketDirectory {
-  return {
-    path,
-    socketPath: (name) => join(socketsAt, name),
-    remove: (name) => unlink(join(path, name)).catch(() => undefined),
-    releaseLink,
-    close,
-  };
 }
 
 function isShortEnough(directory: string, nameBytesMax: number): boolean {

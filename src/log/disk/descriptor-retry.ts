@@ -4,7 +4,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import { isOutOfDescriptors, isShortage, silentObserver, systemClock } from "../../base/index.ts";
 import type { Observer } from "../../base/index.ts";
 import * as limits from "../limits.ts";
-import type { Disk, DiskFile, DurableWriter } from "./disk.ts";
+import type { Disk, DiskFile } from "./disk.ts";
+import { callsOf } from "./disk.ts";
 
 export interface RetryingDiskOptions {
   /** Closes a spare descriptor. Returns false if there is none. */
@@ -27,7 +28,7 @@ export function retryingDisk(below: Disk, options: RetryingDiskOptions = {}): Di
   return {
     idleFileClosers,
     open: async (path, mode) =>
-      new RetryingFile(await patience.repeat(() => below.open(path, mode)), patience),
+      retryingFile(await patience.repeat(() => below.open(path, mode)), patience),
     list: (directory) => patience.repeat(() => below.list(directory)),
     makeDirectory: (directory) => patience.repeat(() => below.makeDirectory(directory)),
     rename: (from, to) => patience.repeat(() => below.rename(from, to)),
@@ -84,47 +85,15 @@ class Patience {
   }
 }
 
-class RetryingFile implements DiskFile {
-  readonly #file: DiskFile;
-  readonly #patience: Patience;
-
-  constructor(file: DiskFile, patience: Patience) {
-    this.#file = file;
-    this.#patience = patience;
-  }
-
-  read(into: Uint8Array, position: number): Promise<number> {
-    return this.#patience.repeat(() => this.#file.read(into, position));
-  }
-
-  write(bytes: Uint8Array, position: number): Promise<void> {
-    return this.#patience.repeat(() => this.#file.write(bytes, position));
-  }
-
-  truncate(length: number): Promise<void> {
-    return this.#patience.repeat(() => this.#file.truncate(length));
-  }
-
-  sync(): Promise<void> {
-    return this.#file.sync();
-  }
-
-  size(): Promise<number> {
-    return this.#patience.repeat(() => this.#file.size());
-  }
-
-  hasName(): Promise<boolean> {
-    return this.#file.hasName?.() ?? Promise.resolve(true);
-  }
-
-  /** Not repeated: the log also works without it. */
-  openDurable(): Promise<DurableWriter | undefined> {
-    return this.#file.openDurable?.() ?? Promise.resolve(undefined);
-  }
-
-  close(): Promise<void> {
-    return this.#file.close();
-  }
+/** `openDurable` is not repeated, because the log also works without it. */
+function retryingFile(file: DiskFile, patience: Patience): DiskFile {
+  return {
+    ...callsOf(file),
+    read: (into, position) => patience.repeat(() => file.read(into, position)),
+    write: (bytes, position) => patience.repeat(() => file.write(bytes, position)),
+    truncate: (length) => patience.repeat(() => file.truncate(length)),
+    size: () => patience.repeat(() => file.size()),
+  };
 }
 
 /**

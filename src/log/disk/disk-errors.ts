@@ -1,4 +1,4 @@
-import { isError, isShortage, ProglogError } from "../../base/index.ts";
+import { errorText, isError, isShortage, ProglogError } from "../../base/index.ts";
 
 /**
  * Waits for an fsync and turns its error into `STORAGE_FAILED`. A failed fsync cannot be retried:
@@ -8,8 +8,7 @@ export async function durably(sync: Promise<void>): Promise<void> {
   try {
     await sync;
   } catch (cause) {
-    const reason = isError(cause) ? cause.message : String(cause);
-    throw new ProglogError("STORAGE_FAILED", `fsync failed: ${reason}`, { cause });
+    throw new ProglogError("STORAGE_FAILED", `fsync failed: ${errorText(cause)}`, { cause });
   }
 }
 
@@ -43,7 +42,7 @@ export function isUnreadable(error: unknown): boolean {
  * `DATA_LOSS`.
  */
 export function unreadable(cause: unknown): ProglogError {
-  const reason = isError(cause) ? cause.message : String(cause);
+  const reason = errorText(cause);
   if (isShortage(cause)) {
     const message = `the log cannot be read at the moment: ${reason}`;
     return new ProglogError("UNAVAILABLE", message, { cause });

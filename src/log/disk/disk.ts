@@ -59,3 +59,17 @@ export interface DurableWriter {
   write(bytes: Uint8Array, position: number): Promise<void>;
   close(): Promise<void>;
 }
+
+/** Passes all calls to a file. A wrapper spreads the result, and replaces the calls that it changes. */
+export function callsOf(file: DiskFile): DiskFile {
+  return {
+    read: (into, position) => file.read(into, position),
+    write: (bytes, position) => file.write(bytes, position),
+    truncate: (length) => file.truncate(length),
+    sync: () => file.sync(),
+    size: () => file.size(),
+    hasName: () => file.hasName?.() ?? Promise.resolve(true),
+    openDurable: () => file.openDurable?.() ?? Promise.resolve(undefined),
+    close: () => file.close(),
+  };
+}

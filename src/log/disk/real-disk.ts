@@ -158,84 +158,56 @@ class RealFile implements DiskFile {
 
   /** Repeats short reads until the end of the file. */
   read(into: Uint8Array, position: number): Promise<number> {
-    return this.#call((resolve, reject) => {
-      let done = 0;
-      const next = (): void => {
-        const left = into.length - done;
-        fs.read(this.#descriptor, into, done, left, position + done, (error, count) => {
-          if (error !== null) {
-            reject(error);
-            return;
-          }
-          done += count;
-          if (count === 0 || done === into.length) resolve(done);
-          else next();
+    return this.#call((end) => {
+      const readFrom = (at: number): void => {
+        fs.read(this.#descriptor, into, at, into.length - at, position + at, (error, count) => {
+          if (error !== null || count === 0 || at + count === into.length) end(error, at + count);
+          else readFrom(at + count);
         });
       };
-      next();
+      readFrom(0);
     });
   }
 
   /** Repeats short writes. On a full disk or at a size limit, the next write returns the error. */
   write(bytes: Uint8Array, position: number): Promise<void> {
-    return this.#call((resolve, reject) => {
-      let done = 0;
-      const next = (): void => {
-        const left = bytes.length - done;
-        fs.write(this.#descriptor, bytes, done, left, position + done, (error, count) => {
-          if (error !== null) {
-            reject(error);
-            return;
-          }
-          done += count;
-          if (done === bytes.length) resolve();
-          else if (count === 0) reject(this.#noProgress());
-          else next();
+    return this.#call((end) => {
+      const writeFrom = (at: number): void => {
+        fs.write(this.#descriptor, bytes, at, bytes.length - at, position + at, (error, count) => {
+          if (error !== null || at + count === bytes.length) end(error);
+          else if (count === 0) end(this.#noProgress());
+          else writeFrom(at + count);
         });
       };
-      next();
+      writeFrom(0);
     });
   }
 
   truncate(length: number): Promise<void> {
-    return this.#call((resolve, reject) => {
-      fs.ftruncate(this.#descriptor, length, settle(resolve, reject));
-    });
+    return this.#call((end) => fs.ftruncate(this.#descriptor, length, end));
   }
 
   sync(): Promise<void> {
     // Windows can sync only files that are open for writing; other systems would not reveal the
     // bug.
     assert(this.#isWritable, `${this.#path} is open for writing`);
-    return this.#call((resolve, reject) => {
-      fs.fdatasync(this.#descriptor, settle(resolve, reject));
-    });
+    return this.#call((end) => fs.fdatasync(this.#descriptor, end));
   }
 
   size(): Promise<number> {
-    return this.#call((resolve, reject) => {
-      fs.fstat(this.#descriptor, (error, stats) => {
-        if (error === null) resolve(stats.size);
-        else reject(error);
-      });
-    });
+    return this.#stats().then(({ size }) => Number(size));
   }
 
   hasName(): Promise<boolean> {
-    return this.#call((resolve, reject) => {
-      fs.fstat(this.#descriptor, (error, stats) => {
-        if (error === null) resolve(stats.nlink > 0);
-        else reject(error);
-      });
-    });
+    return this.#stats().then(({ nlink }) => nlink > 0n);
   }
 
   async openDurable(): Promise<DurableWriter | undefined> {
     if (!hasDurableOverwrites(process.platform, (await statfs(this.#path)).type)) return undefined;
     const other = new RealFile(this.#path, await open(this.#path, FLAGS.write | O_DSYNC), true);
     // The name may belong to another file by now.
-    const isSame = await Promise.all([this.#identity(), other.#identity()]).then(
-      ([mine, its]) => mine === its,
+    const isSame = await Promise.all([this.#stats(), other.#stats()]).then(
+      ([mine, its]) => mine.dev === its.dev && mine.ino === its.ino,
       () => false,
     );
     if (isSame) return other;
@@ -243,13 +215,9 @@ class RealFile implements DiskFile {
     return undefined;
   }
 
-  #identity(): Promise<string> {
-    return this.#call((resolve, reject) => {
-      fs.fstat(this.#descriptor, { bigint: true }, (error, stats) => {
-        if (error === null) resolve(`${stats.dev}:${stats.ino}`);
-        else reject(error);
-      });
-    });
+  /** With `bigint`, because the number of an inode can exceed 2^53. */
+  #stats(): Promise<fs.BigIntStats> {
+    return this.#call((end) => fs.fstat(this.#descriptor, { bigint: true }, end));
   }
 
   /** Waits for running calls. Idempotent; no other call is allowed afterwards. */
@@ -258,28 +226,18 @@ class RealFile implements DiskFile {
     return this.#closed;
   }
 
-  #call<T>(
-    start: (resolve: (value: T) => void, reject: (error: Error) => void) => void,
-  ): Promise<T> {
+  /** `end` is a callback in Node's style, and must be called once. */
+  #call<T>(start: (end: (error: Error | null, value?: T) => void) => void): Promise<T> {
     assert(this.#closed === undefined, `${this.#path} is open`);
     this.#callsUnderWay++;
     return new Promise((resolve, reject) => {
-      start(
-        (value) => {
-          this.#ended();
-          resolve(value);
-        },
-        (error) => {
-          this.#ended();
-          reject(error);
-        },
-      );
+      start((error, value) => {
+        this.#callsUnderWay--;
+        if (this.#callsUnderWay === 0) this.#idle?.();
+        if (error === null) resolve(value as T);
+        else reject(error);
+      });
     });
-  }
-
-  #ended(): void {
-    this.#callsUnderWay--;
-    if (this.#callsUnderWay === 0) this.#idle?.();
   }
 
   async #whenIdle(): Promise<void> {
@@ -290,16 +248,6 @@ class RealFile implements DiskFile {
     const message = `EIO: a write of ${this.#path} made no progress`;
     return Object.assign(new Error(message), { code: "EIO", path: this.#path });
   }
-}
-
-function settle(
-  resolve: () => void,
-  reject: (error: Error) => void,
-): (error: Error | null) => void {
-  return (error) => {
-    if (error === null) resolve();
-    else reject(error);
-  };
 }
 
 /**

@@ -60,6 +60,12 @@ export function writeEntry(into: Uint8Array, at: number, entry: Entry): number {
   return end;
 }
 
+export function frameOf(entry: Entry): Uint8Array {
+  const frame = new Uint8Array(frameBytes(entry.payload.length));
+  writeEntry(frame, 0, entry);
+  return frame;
+}
+
 /** Writes only the header, for an entry whose payload is sent without a copy. */
 export function writeEntryHeader(into: Uint8Array, at: number, entry: Entry): void {
   putHeader(into, at, LENGTH_MIN + entry.payload.length, entry);
@@ -159,15 +165,6 @@ export function frameIsIntact(bytes: Uint8Array, at: number, total: number): boo
 export function frameIndex(bytes: Uint8Array, at: number): number {
   return getU64(bytes, at + AT.index);
 }
-export function frameTerm(bytes: Uint8Array, at: number): number {
-  return getU64(bytes, at + AT.term);
-}
-export function frameBaseOffset(bytes: Uint8Array, at: number): number {
-  return getU64(bytes, at + AT.baseOffset);
-}
-export function frameAppendedAt(bytes: Uint8Array, at: number): number {
-  return getU64(bytes, at + AT.appendedAt);
-}
 export function frameRecordCount(bytes: Uint8Array, at: number): number {
   return getU32(bytes, at + COUNT_AT);
 }
@@ -179,13 +176,18 @@ export function isFence(bytes: Uint8Array, at: number, total: number): boolean {
   return total === FENCE_BYTES && frameType(bytes, at) === ENTRY_TYPE.fence;
 }
 
+/** Whether a fence with a correct checksum begins at `at`. Its salt is not compared. */
+export function isIntactFence(bytes: Uint8Array, at: number): boolean {
+  return isFence(bytes, at, claimedFrameBytes(bytes, at)) && frameIsIntact(bytes, at, FENCE_BYTES);
+}
+
 /** Reads a fence whose checksum was verified. */
 export function readFence(bytes: Uint8Array, at: number): Fence {
   return {
     index: frameIndex(bytes, at),
-    term: frameTerm(bytes, at),
-    nextOffset: frameBaseOffset(bytes, at),
-    appendedAt: frameAppendedAt(bytes, at),
+    term: getU64(bytes, at + AT.term),
+    nextOffset: getU64(bytes, at + AT.baseOffset),
+    appendedAt: getU64(bytes, at + AT.appendedAt),
     unsynced: frameRecordCount(bytes, at),
     commitIndex: getU64(bytes, at + FENCE_COMMIT_AT),
   };
@@ -222,10 +224,10 @@ export function supportedEntry(entry: Entry, bytes: Uint8Array, at: number): Ent
 export function readFrame(bytes: Uint8Array, at: number, total: number): Entry {
   return {
     index: frameIndex(bytes, at),
-    term: frameTerm(bytes, at),
+    term: getU64(bytes, at + AT.term),
     type: frameType(bytes, at) as EntryType,
-    baseOffset: frameBaseOffset(bytes, at),
-    appendedAt: frameAppendedAt(bytes, at),
+    baseOffset: getU64(bytes, at + AT.baseOffset),
+    appendedAt: getU64(bytes, at + AT.appendedAt),
     recordCount: frameRecordCount(bytes, at),
     payload: bytes.subarray(at + ENTRY_HEADER_BYTES, at + total),
   };

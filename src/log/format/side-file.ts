@@ -9,6 +9,7 @@ import {
   putU64,
 } from "../../base/index.ts";
 import type { Configuration } from "../../base/index.ts";
+import type { Cursor } from "../segment/scan.ts";
 import { checkFeatureLevel, SALT_BYTES } from "./entry.ts";
 import { readLogStart, writeLogStart } from "./log-start.ts";
 import type { LogStart } from "./log-start.ts";
@@ -153,4 +154,12 @@ export function decodeSide(bytes: Uint8Array): Side | undefined {
     configuration: decodeConfiguration(bytes.subarray(SIDE_HEAD_BYTES, stateAt)),
     state: bytes.slice(stateAt),
   };
+}
+
+/** The position before the first entry after a marker. */
+export function cursorOfMarker(
+  marker: Omit<SideHead, "salt" | "previousFirstIndex" | "previousBytes">,
+): Cursor {
+  const { firstIndex, nextOffset, previousTerm, appendedAt } = marker;
+  return { index: firstIndex, offset: nextOffset, term: previousTerm, appendedAt };
 }

@@ -6,8 +6,8 @@ import type { Partition } from "../topics/topic-table.ts";
 import { readTwice } from "./reader.ts";
 import type { ReadBatchesOptions } from "./reader.ts";
 import type { TailCache } from "./tail-cache.ts";
-import { missingCopy, perhapsCompacted } from "./topic-reader.ts";
-import type { FoundBatch, TopicReader } from "./topic-reader.ts";
+import { missingCopy, perhapsCompacted } from "./batch-finder.ts";
+import type { FoundBatch, BatchFinder } from "./batch-finder.ts";
 import { isUntracked } from "./transaction-filter.ts";
 
 /** How often one read begins again because of a switch. Only a replica that catches up has so many. */
@@ -32,20 +32,20 @@ export class CommittedPartition implements PartitionReads, PartitionId {
   readonly #name: string;
   readonly #topics: CommittedTopics;
   readonly #tail: TailCache;
-  readonly #reader: TopicReader;
+  readonly #finder: BatchFinder;
 
   constructor(
     { topicId, partition, topic }: Partition,
     topics: CommittedTopics,
     tail: TailCache,
-    reader: TopicReader,
+    finder: BatchFinder,
   ) {
     this.topicId = topicId;
     this.partition = partition;
     this.#name = topic.name;
     this.#topics = topics;
     this.#tail = tail;
-    this.#reader = reader;
+    this.#finder = finder;
   }
 
   /** Whether the topic still exists. */
@@ -117,7 +117,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
     { isolation }: ReadBatchesOptions,
   ): Promise<Uint8Array[]> {
     const { table } = this.#topics;
-    const batches = await this.#reader.visible(id, found, isolation, table);
+    const batches = await this.#finder.visible(id, found, isolation, table);
     return withoutErased(this, batches, table.erasures);
   }
 
@@ -166,7 +166,7 @@ export class CommittedPartition implements PartitionReads, PartitionId {
       const id = copy ?? this;
       const limitOffset = Math.min(options.limitOffset, copy?.nextOffset ?? Infinity);
       const limited = { maxBytes: options.maxBytes, limitOffset };
-      const read = async (): Promise<T> => take(await this.#reader.read(id, offset, limited), id);
+      const read = async (): Promise<T> => take(await this.#finder.read(id, offset, limited), id);
       const hasMoved = (): boolean => this.#copyWith(offset)?.topicId !== copy?.topicId;
       try {
         const result = await readTwice(offset, () => this.lowestOffset, read);

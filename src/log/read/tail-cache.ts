@@ -3,6 +3,7 @@ import {
   DEFAULT_TOPIC_ID,
   Deque,
   ENTRY_TYPE,
+  firstIndexWhere,
   isEmptiedBatch,
   isMarkerBatch,
   isTransactionalBatch,
@@ -11,6 +12,7 @@ import type { Entry, Isolation } from "../../base/index.ts";
 import { DEFAULT_PARTITION, offsetsOf, partsIn } from "../format/topic-entry.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
+import { PartitionMap } from "../topics/partition-map.ts";
 import { visibleBatch } from "./transaction-filter.ts";
 
 interface CachedBatch {
@@ -47,8 +49,8 @@ export class TailCache {
   /** All batches in the order of their entries. */
   readonly #all = new Deque<CachedBatch>();
   readonly #default: CachedPartition = { ...DEFAULT_PARTITION, batches: new Deque() };
-  /** The partitions of topics that have batches here, by topic id and partition. */
-  readonly #topics = new Map<number, Map<number, CachedPartition>>();
+  /** The partitions of topics that have batches here. */
+  readonly #topics = new PartitionMap<CachedPartition>();
   #bytes = 0;
 
   constructor(bytesMax: number) {
@@ -68,14 +70,8 @@ export class TailCache {
         const { batch } = part;
         const { from, to } = offsetsOf(batch);
         const partition = this.#partitionFor(part);
-        this.#add({
-          index,
-          from,
-          to,
-          batch,
-          partition,
-          transaction: transactionOf(batch, partition),
-        });
+        const transaction = transactionOf(batch, partition);
+        this.#add({ index, from, to, batch, partition, transaction });
       }
     }
   }
@@ -157,29 +153,21 @@ export class TailCache {
     }
   }
 
-  #removed({ batch, partition: { topicId, partition, batches } }: CachedBatch): void {
+  #removed({ batch, partition }: CachedBatch): void {
     this.#bytes -= batch.length;
-    if (topicId === DEFAULT_TOPIC_ID || batches.length > 0) return;
-    const topic = this.#topics.get(topicId);
-    topic?.delete(partition);
-    if (topic?.size === 0) this.#topics.delete(topicId);
+    if (partition !== this.#default && partition.batches.length === 0)
+      this.#topics.delete(partition);
   }
 
-  #partition({ topicId, partition }: PartitionId): CachedPartition | undefined {
-    if (topicId === DEFAULT_TOPIC_ID) return this.#default;
-    return this.#topics.get(topicId)?.get(partition);
+  #partition(id: PartitionId): CachedPartition | undefined {
+    return id.topicId === DEFAULT_TOPIC_ID ? this.#default : this.#topics.get(id);
   }
 
-  #partitionFor({ topicId, partition }: PartitionId): CachedPartition {
-    let topic = this.#topics.get(topicId);
-    if (topic === undefined) {
-      topic = new Map();
-      this.#topics.set(topicId, topic);
-    }
-    let cached = topic.get(partition);
+  #partitionFor(id: PartitionId): CachedPartition {
+    let cached = this.#topics.get(id);
     if (cached === undefined) {
-      cached = { topicId, partition, batches: new Deque() };
-      topic.set(partition, cached);
+      cached = { topicId: id.topicId, partition: id.partition, batches: new Deque() };
+      this.#topics.set(id, cached);
     }
     return cached;
   }
@@ -201,19 +189,8 @@ function transactionOf(
 
 /** The place of the batch with the record at `offset`. */
 function find(batches: Deque<CachedBatch>, offset: number): number | undefined {
-  const at = countUpTo(batches, offset) - 1;
+  const isLater = (at: number): boolean => (batches.at(at) as CachedBatch).from > offset;
+  const at = firstIndexWhere(batches.length, isLater) - 1;
   const found = batches.at(at);
   return found === undefined || offset >= found.to ? undefined : at;
-}
-
-/** The number of batches that begin at or below an offset. */
-function countUpTo(batches: Deque<CachedBatch>, offset: number): number {
-  let low = 0;
-  let high = batches.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((batches.at(middle) as CachedBatch).from <= offset) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

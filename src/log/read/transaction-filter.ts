@@ -1,6 +1,7 @@
 import {
   batchProducerId,
   gapInPlaceOf,
+  hasCode,
   isMarkerBatch,
   isTransactionalBatch,
   markerResult,
@@ -159,7 +160,7 @@ export class TransactionFilter {
     const options = { maxBytes: limits.readChunkBytes, limitOffset };
     for (let offset = to; offset < limitOffset;) {
       const later = await this.#deps.read(offset, options).catch((error: unknown) => {
-        if (error instanceof ProglogError && error.code === "DATA_LOSS") return [];
+        if (hasCode(error, "DATA_LOSS")) return [];
         throw error;
       });
       const marker = later.find(

@@ -1,13 +1,14 @@
-import { isSoleVoter, ProglogError } from "../../base/index.ts";
+import { hasCode, isSoleVoter, ProglogError } from "../../base/index.ts";
 import type { Configuration, Entry } from "../../base/index.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
-import { FENCE_BYTES, frameBytes, writeEntry, writeFence } from "../format/entry.ts";
+import { FENCE_BYTES, frameOf, writeFence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
 import { Replacement } from "../segment/replacement.ts";
 import type { CheckedFile } from "../segment/replacement.ts";
-import { cursorAfter } from "../segment/scan.ts";
+import { continues, cursorAfter } from "../segment/scan.ts";
 import type { Cursor, DamagedRange, ScanResult } from "../segment/scan.ts";
+import { damagedFile } from "../segment/segment-files.ts";
 import type { Segment } from "../segment/segment.ts";
 
 /** Runs work on the active segment after all earlier work there, while nothing is appended. */
@@ -190,11 +191,9 @@ export class Rebuild {
       if (entries.length === 0)
         throw lost(this.#segment, "no other server has the missing entries");
       for (const entry of entries) {
-        if (!follows(entry, cursor))
+        if (!continues(entry, cursor))
           throw lost(this.#segment, "the received entries do not continue the log");
-        const frame = new Uint8Array(frameBytes(entry.payload.length));
-        writeEntry(frame, 0, entry);
-        await this.#file.write(frame);
+        await this.#file.write(frameOf(entry));
         cursor = cursorAfter(entry);
       }
     }
@@ -227,30 +226,20 @@ async function findGaps(segment: Segment): Promise<Gap[]> {
   return gaps;
 }
 
-function follows(entry: Entry, cursor: Cursor): boolean {
-  return (
-    entry.index === cursor.index && entry.baseOffset === cursor.offset && entry.term >= cursor.term
-  );
-}
-
 /** A failed copy, for example on a full disk, leaves the log unchanged. A failed fsync is final. */
 export function refusalOf(error: unknown): { readonly refusal: unknown } {
-  if (error instanceof ProglogError && error.code === "STORAGE_FAILED") throw error;
+  if (hasCode(error, "STORAGE_FAILED")) throw error;
   return { refusal: error };
 }
 
 /** Only a start makes a replica wait for its repair. It would lead or append with a wrong state. */
 export function needsRestart(segment: Segment): ProglogError {
-  const file = segment.path("log");
-  const message = `${file} is damaged: restart the server, so that the others repair it`;
-  return new ProglogError("DATA_LOSS", message, { details: { file } });
+  const what = "is damaged: restart the server, so that the others repair it";
+  return damagedFile(segment.path("log"), what);
 }
 
 function lost(segment: Segment, why: string): ProglogError {
-  const file = segment.path("log");
-  return new ProglogError("DATA_LOSS", `${file} could not be repaired: ${why}`, {
-    details: { file },
-  });
+  return damagedFile(segment.path("log"), `could not be repaired: ${why}`);
 }
 
 /**

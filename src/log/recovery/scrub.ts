@@ -1,4 +1,4 @@
-import { isError } from "../../base/index.ts";
+import { errorText } from "../../base/index.ts";
 import { durably } from "../disk/disk-errors.ts";
 import * as limits from "../limits.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -123,8 +123,7 @@ export class Scrub {
     } catch (error) {
       this.#at = undefined;
       if (this.#stop.signal.aborted) return;
-      const reason = isError(error) ? error.message : String(error);
-      this.#options.observer.log("warn", "log.scrub-stopped", { reason });
+      this.#options.observer.log("warn", "log.scrub-stopped", { reason: errorText(error) });
     }
     this.#after(isRoundOver ? limits.scrubPauseMs : limits.scrubStepMs);
   }

@@ -1,4 +1,4 @@
-import { ENTRY_TYPE, getU32, getU64, putU32, putU64 } from "../../base/index.ts";
+import { ENTRY_TYPE, firstIndexWhere, getU32, getU64, putU32, putU64 } from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import type { OffsetRange } from "../format/erased-batch.ts";
 import { DEFAULT_PARTITION } from "../format/topic-entry.ts";
@@ -130,12 +130,6 @@ export class AbortedRanges {
 
 /** The place of the first row whose marker is after an offset. */
 function firstEndingAfter(numbers: readonly number[], offset: number): number {
-  let low = 0;
-  let high = numbers.length / FIELDS;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((numbers[middle * FIELDS + FIELD.to] as number) <= offset) low = middle + 1;
-    else high = middle;
-  }
-  return low * FIELDS;
+  const endsAfter = (row: number): boolean => (numbers[row * FIELDS + FIELD.to] as number) > offset;
+  return firstIndexWhere(numbers.length / FIELDS, endsAfter) * FIELDS;
 }

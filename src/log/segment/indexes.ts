@@ -1,8 +1,22 @@
 import { crc32 } from "node:zlib";
-import { assert, ENTRY_TYPE, getU32, getU64, putU32, putU64 } from "../../base/index.ts";
+import {
+  assert,
+  ENTRY_TYPE,
+  firstIndexWhere,
+  getU32,
+  getU64,
+  putU32,
+  putU64,
+} from "../../base/index.ts";
 import type { Entry } from "../../base/index.ts";
 import * as limits from "../limits.ts";
-import { PartsIndex } from "./parts-index.ts";
+import { grown, PartsIndex } from "./parts-index.ts";
+
+interface StoredIndexes {
+  readonly index: Uint8Array | undefined;
+  readonly time: Uint8Array | undefined;
+  readonly parts?: PartsIndex | undefined;
+}
 
 /** The indexes of a segment, updated together when its entries are written or scanned. */
 export class Indexes {
@@ -15,14 +29,7 @@ export class Indexes {
   #lastIndex = 0;
   #lastTerm: number;
 
-  constructor(
-    previousTerm: number,
-    loaded?: {
-      readonly offsets: OffsetIndex;
-      readonly times: TimeIndex;
-      readonly parts: PartsIndex | undefined;
-    },
-  ) {
+  constructor(previousTerm: number, loaded?: Pick<Indexes, "offsets" | "times" | "parts">) {
     this.offsets = loaded?.offsets ?? new OffsetIndex(previousTerm);
     this.times = loaded?.times ?? new TimeIndex();
     this.#parts = loaded === undefined ? new PartsIndex() : loaded.parts;
@@ -35,15 +42,7 @@ export class Indexes {
    * The active segment also needs its `parts`.
    */
   static decode(
-    {
-      index,
-      time,
-      parts,
-    }: {
-      readonly index: Uint8Array | undefined;
-      readonly time: Uint8Array | undefined;
-      readonly parts?: PartsIndex | undefined;
-    },
+    { index, time, parts }: StoredIndexes,
     previousTerm: number,
     segmentBytes: number,
   ): Indexes | undefined {
@@ -238,28 +237,12 @@ export class OffsetIndex {
   }
 }
 
-function grown<T extends Float64Array | Uint32Array>(from: T, to: T): T {
-  to.set(from);
-  return to;
-}
-
 /**
  * The position of the last of `count` ascending values that is at most `wanted`; −1 if there is
  * none.
  */
-function lastAtMost(
-  values: { readonly [at: number]: number },
-  count: number,
-  wanted: number,
-): number {
-  let low = 0;
-  let high = count;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((values[middle] as number) <= wanted) low = middle + 1;
-    else high = middle;
-  }
-  return low - 1;
+function lastAtMost(values: Float64Array, count: number, wanted: number): number {
+  return firstIndexWhere(count, (at) => (values[at] as number) > wanted) - 1;
 }
 
 /**

@@ -3,6 +3,7 @@ import { crc32 } from "node:zlib";
 import {
   assert,
   concatBytes,
+  firstIndexWhere,
   getU32,
   getU64,
   isEmptiedBatch,
@@ -306,7 +307,7 @@ function rowsByPosition(rows: Uint8Array): Uint32Array {
   return order;
 }
 
-function grown<T extends Float64Array | Uint32Array>(from: T, to: T): T {
+export function grown<T extends Float64Array | Uint32Array>(from: T, to: T): T {
   to.set(from);
   return to;
 }
@@ -486,13 +487,6 @@ function compareId(rows: Uint8Array, at: number, { topicId, partition }: Partiti
 
 /** The last of `count` sorted rows that is at most this key; −1 if there is none. */
 function lastRowAtMost(rows: Uint8Array, count: number, id: PartitionId, offset: number): number {
-  let low = 0;
-  let high = count;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    const at = middle * ROW_BYTES;
-    if ((compareId(rows, at, id) || getU64(rows, at + 8) - offset) <= 0) low = middle + 1;
-    else high = middle;
-  }
-  return low - 1;
+  const orderOf = (at: number): number => compareId(rows, at, id) || getU64(rows, at + 8) - offset;
+  return firstIndexWhere(count, (row) => orderOf(row * ROW_BYTES) > 0) - 1;
 }

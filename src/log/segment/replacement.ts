@@ -2,7 +2,7 @@ import type { Disk, DiskFile } from "../disk/disk.ts";
 import { FENCE_BYTES, writeFence } from "../format/entry.ts";
 import * as limits from "../limits.ts";
 import { Indexes } from "./indexes.ts";
-import { scanSegment } from "./scan.ts";
+import { fenceAt, scanSegment } from "./scan.ts";
 import type { Cursor, ScanResult } from "./scan.ts";
 import { unlinkIfThere } from "./segment-files.ts";
 import type { NewFile, Segment } from "./segment.ts";
@@ -59,10 +59,8 @@ export class Replacement {
 
   /** Appends fences that confirm everything before the cursor as durable. */
   async writeFences(cursor: Cursor, count: number = 1): Promise<void> {
-    const { index, term, offset: nextOffset, appendedAt } = cursor;
-    const fence = { index: index - 1, term, nextOffset, appendedAt, unsynced: 0, commitIndex: 0 };
     const bytes = new Uint8Array(FENCE_BYTES);
-    writeFence(bytes, 0, fence, this.#segment.head.salt);
+    writeFence(bytes, 0, fenceAt(cursor, 0), this.#segment.head.salt);
     for (let i = 0; i < count; i++) await this.write(bytes);
   }
 

@@ -13,6 +13,7 @@ import {
   FENCE_SALT_AT,
   frameIsIntact,
   isFence,
+  isIntactFence,
   readFence,
   readFrame,
   supportedEntry,
@@ -38,6 +39,16 @@ export function cursorAfter(entry: Entry): Cursor {
     term: entry.term,
     appendedAt: entry.appendedAt,
   };
+}
+
+/** Whether an entry can be the next one at a position. */
+export function continues(entry: Entry, { index, offset, term }: Cursor): boolean {
+  return entry.index === index && entry.baseOffset === offset && entry.term >= term;
+}
+
+/** The fence that confirms everything before a position as durable. */
+export function fenceAt({ index, term, offset, appendedAt }: Cursor, commitIndex: number): Fence {
+  return { index: index - 1, term, nextOffset: offset, appendedAt, unsynced: 0, commitIndex };
 }
 
 /** Durable entries that are no longer readable. */
@@ -69,8 +80,7 @@ export interface ScanOptions {
    * Called for each valid entry in order; the payload is a view. Return `true` to end the scan.
    * Emptied entries that are stored together have the same position.
    */
-  readonly onEntry?: (entry: Entry, position: number, frameBytes: number) => boolean | undefined;
-  readonly onFence?: (fence: Fence, position: number) => void;
+  readonly onEntry?: (entry: Entry, position: number) => boolean | undefined;
   readonly onDamage?: (range: DamagedRange) => void;
   /** Called before more of the file is loaded. Return `true` to end the scan. */
   readonly enough?: () => boolean;
@@ -192,25 +202,24 @@ class Scan {
     if (!frameIsIntact(bytes, at, total)) return false;
     if (isFence(bytes, at, total)) return this.#takeFence(bytes, at);
     const frame = readFrame(bytes, at, total);
-    const { index, offset, term } = this.#cursor;
-    if (frame.index !== index || frame.baseOffset !== offset || frame.term < term) return false;
+    if (!continues(frame, this.#cursor)) return false;
     if (frame.type === ENTRY_TYPE.emptied) {
-      this.#takeEmptied(unpackRun(frame), total);
+      this.#takeEmptied(unpackRun(frame));
     } else {
       const entry = supportedEntry(frame, bytes, at);
       this.#cursor = cursorAfter(entry);
-      this.#stopped = this.#options.onEntry?.(entry, this.#position, total) ?? false;
+      this.#stopped = this.#options.onEntry?.(entry, this.#position) ?? false;
     }
     this.#position += total;
     return true;
   }
 
-  #takeEmptied(entries: Iterable<Entry>, frameBytes: number): void {
+  #takeEmptied(entries: Iterable<Entry>): void {
     for (const entry of entries) {
       this.#unpackedBytes += entry.payload.length + ENTRY_HEADER_BYTES;
       this.#cursor = cursorAfter(entry);
       if (this.#stopped) continue;
-      this.#stopped = this.#options.onEntry?.(entry, this.#position, frameBytes) ?? false;
+      this.#stopped = this.#options.onEntry?.(entry, this.#position) ?? false;
     }
   }
 
@@ -227,7 +236,6 @@ class Scan {
   #passFence(fence: Fence): void {
     if (fence.unsynced === 0) this.#lastFencePosition = this.#position;
     this.#commitIndex = Math.max(this.#commitIndex, fence.commitIndex);
-    this.#options.onFence?.(fence, this.#position);
     this.#position += FENCE_BYTES;
   }
 
@@ -280,7 +288,7 @@ class Scan {
       toOffset: this.#cursor.offset,
       position: this.#position,
       endPosition: this.#position + FENCE_BYTES,
-      fence: this.#fenceHere(),
+      fence: fenceAt(this.#cursor, this.#commitIndex),
     });
     this.#position += FENCE_BYTES;
     return true;
@@ -292,18 +300,6 @@ class Scan {
     const claimed = claimedFrameBytes(this.#window.bytes, this.#window.at(position));
     if (claimed === BAD_FRAME || !(await this.#window.load(position, claimed))) return false;
     return frameIsIntact(this.#window.bytes, this.#window.at(position), claimed);
-  }
-
-  #fenceHere(): Fence {
-    const { index, term, offset, appendedAt } = this.#cursor;
-    return {
-      index: index - 1,
-      term,
-      nextOffset: offset,
-      appendedAt,
-      unsynced: 0,
-      commitIndex: this.#commitIndex,
-    };
   }
 
   /**
@@ -319,10 +315,10 @@ class Scan {
         from = this.#window.end - FENCE_BYTES + 1;
         continue;
       }
-      const fenceAt = hit - FENCE_SALT_AT;
-      const fencePosition = from + (fenceAt - here);
-      if (this.#provesDamage(fenceAt)) {
-        this.#lose(readFence(this.#window.bytes, fenceAt), fencePosition);
+      const begin = hit - FENCE_SALT_AT;
+      const fencePosition = from + (begin - here);
+      if (this.#provesDamage(begin)) {
+        this.#lose(readFence(this.#window.bytes, begin), fencePosition);
         return true;
       }
       from = fencePosition + 1;
@@ -332,10 +328,7 @@ class Scan {
 
   #provesDamage(at: number): boolean {
     const { bytes } = this.#window;
-    if (claimedFrameBytes(bytes, at) !== FENCE_BYTES || !isFence(bytes, at, FENCE_BYTES)) {
-      return false;
-    }
-    if (!frameIsIntact(bytes, at, FENCE_BYTES)) return false;
+    if (!isIntactFence(bytes, at)) return false;
     const fence = readFence(bytes, at);
     const nothingBetween = fence.index + fence.unsynced === this.#cursor.index - 1;
     return fence.index >= this.#cursor.index || nothingBetween;

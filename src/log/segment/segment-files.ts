@@ -2,14 +2,7 @@ import { join } from "node:path";
 import { equalBytes, ProglogError } from "../../base/index.ts";
 import { durably, isUnreadable } from "../disk/disk-errors.ts";
 import type { Disk, DiskFile } from "../disk/disk.ts";
-import {
-  claimedFrameBytes,
-  FENCE_BYTES,
-  FENCE_SALT_AT,
-  frameIsIntact,
-  isFence,
-  readFence,
-} from "../format/entry.ts";
+import { FENCE_BYTES, FENCE_SALT_AT, isIntactFence, readFence } from "../format/entry.ts";
 import type { Fence } from "../format/entry.ts";
 import { logStartInitial } from "../format/log-start.ts";
 import { decodeSideHead, encodeSide, SIDE_HEAD_BYTES } from "../format/side-file.ts";
@@ -111,8 +104,7 @@ async function readHead(disk: Disk, path: string): Promise<SideHead | undefined>
  * `.side` file.
  */
 function headFromFence(bytes: Uint8Array, firstIndex: number): SideHead | undefined {
-  if (claimedFrameBytes(bytes, 0) !== FENCE_BYTES || !isFence(bytes, 0, FENCE_BYTES)) return;
-  if (!frameIsIntact(bytes, 0, FENCE_BYTES)) return undefined;
+  if (!isIntactFence(bytes, 0)) return undefined;
   const fence = readFence(bytes, 0);
   if (fence.index + fence.unsynced !== firstIndex - 1) return undefined;
   return {
@@ -147,11 +139,7 @@ export async function lastFence(
   } finally {
     await file.close();
   }
-  const isWhole =
-    claimedFrameBytes(bytes, 0) === FENCE_BYTES &&
-    isFence(bytes, 0, FENCE_BYTES) &&
-    frameIsIntact(bytes, 0, FENCE_BYTES) &&
-    equalBytes(bytes.subarray(FENCE_SALT_AT), salt);
+  const isWhole = isIntactFence(bytes, 0) && equalBytes(bytes.subarray(FENCE_SALT_AT), salt);
   return isWhole ? readFence(bytes, 0) : undefined;
 }
 
@@ -186,6 +174,11 @@ export async function removeSegmentFiles(
   for (const extension of ["log", ...INDEX_FILES, "side"] as const) {
     await unlinkIfThere(disk, segmentPath(directory, firstIndex, extension));
   }
+}
+
+/** `what` follows the path in the message. */
+export function damagedFile(file: string, what: string): ProglogError {
+  return new ProglogError("DATA_LOSS", `${file} ${what}`, { details: { file } });
 }
 
 export function missingSegment(directory: string, before: number): ProglogError {

@@ -1,4 +1,4 @@
-import { assert } from "../../base/index.ts";
+import { assert, firstIndexWhere } from "../../base/index.ts";
 import type { Segment } from "./segment.ts";
 
 /**
@@ -105,13 +105,7 @@ export class SegmentList {
   }
 
   #lastWhere(holds: (segment: Segment) => boolean): Segment | undefined {
-    let low = 0;
-    let high = this.#segments.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if (holds(this.#segments[middle] as Segment)) low = middle + 1;
-      else high = middle;
-    }
-    return this.#segments[low - 1];
+    const all = this.#segments;
+    return all[firstIndexWhere(all.length, (at) => !holds(all[at] as Segment)) - 1];
   }
 }

@@ -5,7 +5,7 @@ import type { Disk, DiskFile } from "../disk/disk.ts";
 import type { FilePool } from "../disk/file-pool.ts";
 import type { Control } from "../format/control-entries.ts";
 import { SALT_BYTES } from "../format/entry.ts";
-import { decodeSide } from "../format/side-file.ts";
+import { cursorOfMarker, decodeSide } from "../format/side-file.ts";
 import type { Side, SideHead } from "../format/side-file.ts";
 import type { PartitionId } from "../format/topic-entry.ts";
 import type { ResolvedLogOptions } from "../options.ts";
@@ -87,7 +87,7 @@ export class Segment {
   }
 
   get start(): Cursor {
-    return startOf(this.head);
+    return cursorOfMarker(this.head);
   }
 
   get end(): Cursor {
@@ -496,15 +496,6 @@ function headOnly(head: SideHead): SideHead {
   };
 }
 
-export function startOf(head: SideHead): Cursor {
-  return {
-    index: head.firstIndex,
-    offset: head.nextOffset,
-    term: head.previousTerm,
-    appendedAt: head.appendedAt,
-  };
-}
-
 export interface SegmentPlace {
   readonly disk: Disk;
   readonly files: FilePool;
@@ -540,7 +531,14 @@ export async function createSegment(
     await writeSide(disk, sidePath, head);
     const file = await disk.open(logPath, "replace");
     await durably(disk.syncDirectory(directory));
-    const segment = new Segment({ disk, files, directory, head, sizeBytes: 0, end: startOf(head) });
+    const segment = new Segment({
+      disk,
+      files,
+      directory,
+      head,
+      sizeBytes: 0,
+      end: cursorOfMarker(head),
+    });
     segment.useIndexes(new Indexes(head.previousTerm));
     return { segment, file };
   } catch (error) {

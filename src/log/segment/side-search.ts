@@ -1,4 +1,4 @@
-import { getU32 } from "../../base/index.ts";
+import { firstIndexWhere, getU32 } from "../../base/index.ts";
 import type { DiskFile } from "../disk/disk.ts";
 import { decodeSideHead, SIDE_HEAD_BYTES } from "../format/side-file.ts";
 import { comparePartitions } from "../format/topic-entry.ts";
@@ -112,16 +112,8 @@ export class TopicRows {
   }
 
   #find(id: PartitionId): TopicRow | undefined {
-    let low = 0;
-    let high = this.count;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const row = this.at(middle);
-      const order = comparePartitions(row, id);
-      if (order === 0) return row;
-      if (order < 0) low = middle + 1;
-      else high = middle;
-    }
-    return undefined;
+    const at = firstIndexWhere(this.count, (row) => comparePartitions(this.at(row), id) >= 0);
+    const row = at < this.count ? this.at(at) : undefined;
+    return row !== undefined && comparePartitions(row, id) === 0 ? row : undefined;
   }
 }

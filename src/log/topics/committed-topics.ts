@@ -21,6 +21,8 @@ import {
 import type { PartitionId } from "../format/topic-entry.ts";
 import { abortedIn } from "../format/transaction-entry.ts";
 import type { AbortedRange } from "../format/transaction-entry.ts";
+import { PartitionMap } from "./partition-map.ts";
+import { RecentChanges } from "./recent-changes.ts";
 import { RecordCounts } from "./record-counts.ts";
 import { TopicTable } from "./topic-table.ts";
 import type { Partition } from "./topic-table.ts";
@@ -56,20 +58,20 @@ export interface BatchCache {
  */
 export class CommittedTopics {
   readonly table: TopicTable = new TopicTable();
+  readonly changes: RecentChanges = new RecentChanges();
   readonly records: RecordCounts = new RecordCounts(this.table);
   readonly #pending = new Deque<Entry>();
   readonly #watchers = new Map<number, Map<number, Set<() => void>>>();
   /** Watchers of partitions that have changed since the last `tell`. */
   readonly #changed = new Set<() => void>();
   /** The end of the last batch without records, by partition, until the removal is committed. */
-  readonly #emptied = new Map<string, number>();
+  readonly #emptied = new PartitionMap<number>();
   readonly #cache: BatchCache | undefined;
   /** The last index that the table includes. */
   #index = 0;
   /** The state that replaces the table when the entry `index` is committed. */
   #replacement: { readonly index: number; readonly topics: Uint8Array } | undefined;
   #removals = 0;
-  #erasures = 0;
 
   constructor(cache?: BatchCache) {
     this.#cache = cache;
@@ -87,7 +89,7 @@ export class CommittedTopics {
   lowestOffsetOf(partition: Partition): number {
     const { lowestOffset } = partition;
     if (this.#emptied.size === 0) return lowestOffset;
-    return Math.max(lowestOffset, this.#emptied.get(keyOf(partition)) ?? 0);
+    return Math.max(lowestOffset, this.#emptied.get(partition) ?? 0);
   }
 
   /** Another number after each removal of records. */
@@ -97,7 +99,7 @@ export class CommittedTopics {
 
   /** Another number after each erasure of records, and after each switch to a copy. */
   get erasures(): number {
-    return this.#erasures;
+    return this.changes.count;
   }
 
   /** Takes an entry that was appended and is not committed. */
@@ -131,11 +133,8 @@ export class CommittedTopics {
       if (!hasParts(next.type)) this.#removals += 1;
       if (next.type === ENTRY_TYPE.transaction)
         for (const range of abortedIn(next)) this.#cache?.abort(range);
-      if (next.type === ENTRY_TYPE.removal && decodeRemovals(next.payload).erasures.length > 0)
-        this.#noteErased();
-      // The batches in memory stay: none below a partition's own lowest offset is read.
-      if (next.type === ENTRY_TYPE.compaction && decodeCompaction(next.payload).kind === "switch")
-        this.#erasures += 1;
+      if (next.type === ENTRY_TYPE.removal) this.#noteErasures(next);
+      if (next.type === ENTRY_TYPE.compaction) this.#noteSwitch(next);
     }
     this.#index = Math.max(this.#index, index);
   }
@@ -153,7 +152,8 @@ export class CommittedTopics {
     this.#removals += 1;
     this.table.restore(topics);
     this.records.clear();
-    this.#noteErased();
+    this.changes.addUnknown();
+    this.#cache?.clear();
     this.#index = index;
     for (const partitions of this.#watchers.values()) {
       for (const watchers of partitions.values()) this.#note(watchers);
@@ -188,9 +188,16 @@ export class CommittedTopics {
     for (const listener of changed) listener();
   }
 
-  #noteErased(): void {
-    this.#erasures += 1;
-    this.#cache?.clear();
+  #noteErasures({ payload }: Entry): void {
+    const { erasures } = decodeRemovals(payload);
+    for (const erasure of erasures) this.changes.add(erasure);
+    if (erasures.length > 0) this.#cache?.clear();
+  }
+
+  /** The batches in memory stay: none below a partition's own lowest offset is read. */
+  #noteSwitch({ payload }: Entry): void {
+    const { kind, topicId, partition } = decodeCompaction(payload);
+    if (kind === "switch") this.changes.add({ topicId, partition, from: 0, to: Infinity });
   }
 
   /** Applies an entry that can have markers, gap batches or emptied batches. */
@@ -202,7 +209,7 @@ export class CommittedTopics {
     for (const part of parts) {
       const isRemoved = isEmptiedBatch(part.batch) && !isCompactedAway(part.batch);
       if (isRemoved && this.table.copyWithId(part.topicId) === undefined)
-        this.#emptied.set(keyOf(part), offsetsOf(part.batch).to);
+        this.#emptied.set(part, offsetsOf(part.batch).to);
     }
   }
 
@@ -229,10 +236,6 @@ export class CommittedTopics {
   #note(watchers: ReadonlySet<() => void> | undefined): void {
     for (const listener of watchers ?? []) this.#changed.add(listener);
   }
-}
-
-function keyOf({ topicId, partition }: PartitionId): string {
-  return `${topicId}/${partition}`;
 }
 
 /** Whether an entry with parts has a batch whose records are removed. */

@@ -1,9 +1,12 @@
 import {
   claimedInflatedBytes,
   ENTRY_TYPE,
+  firstIndexWhere,
   getU32,
   getU64,
+  invalid,
   isCompressed,
+  limitError,
   offsetOutOfRange,
   ProglogError,
   putU32,
@@ -102,18 +105,23 @@ export class Erasures {
     return found;
   }
 
+  /** The index of a partition's latest erasure; 0 if it has none. */
+  lastIndexIn(id: PartitionId): number {
+    let index = 0;
+    for (let at = this.#firstEndingAt(id, 0); at < this.#all.length; at++) {
+      const next = this.#all[at] as KnownErasure;
+      if (comparePartitions(next, id) !== 0) break;
+      index = Math.max(index, next.index);
+    }
+    return index;
+  }
+
   /** The place of a partition's first range that ends at or after an offset. */
   #firstEndingAt(id: PartitionId, offset: number): number {
-    let low = 0;
-    let high = this.#all.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const row = this.#all[middle] as Erasure;
-      const order = comparePartitions(row, id);
-      if (order < 0 || (order === 0 && row.to < offset)) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return firstIndexWhere(this.#all.length, (at) => {
+      const row = this.#all[at] as Erasure;
+      return (comparePartitions(row, id) || row.to - offset) >= 0;
+    });
   }
 
   /** The size of `encode()`. */
@@ -184,24 +192,25 @@ export function checkErasure(
   const { lowestOffset, highWatermark } = records;
   for (const offset of [from, to]) {
     if (Number.isSafeInteger(offset) && offset >= 0) continue;
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
-      `an offset must be an integer from 0, not ${offset}`,
-    );
+    throw invalid(`an offset must be an integer from 0, not ${offset}`);
   }
   if (from >= to) {
-    const message = `there are no records from offset ${from} up to but not including ${to}`;
-    throw new ProglogError("INVALID_ARGUMENT", message);
+    throw invalid(`there are no records from offset ${from} up to but not including ${to}`);
   }
   if (to - from > limits.batchRecordsMax) {
     const message = `at most ${limits.batchRecordsMax} records can be erased at once, not ${to - from}`;
-    throw new ProglogError("INVALID_ARGUMENT", message);
+    throw invalid(message);
   }
   if (to > highWatermark) throw offsetOutOfRange(to - 1, { lowestOffset, highWatermark });
-  if (erasures.countWith(erasure) <= limits.erasedRangesMax) return;
-  throw new ProglogError(
-    "RESOURCE_EXHAUSTED",
-    `this log remembers ${erasures.count} ranges of erased records, which is the limit: delete old records first`,
+  checkRoomForErasures(erasures, erasures.countWith(erasure) - erasures.count);
+}
+
+/** Throws `RESOURCE_EXHAUSTED` unless the log can remember `count` more ranges. */
+export function checkRoomForErasures(erasures: Erasures, count: number): void {
+  if (count <= 0 || erasures.count + count <= limits.erasedRangesMax) return;
+  throw limitError(
+    "erased_ranges",
+    `this log remembers ${erasures.count} ranges of erased records, and ${count} more would exceed the limit of ${limits.erasedRangesMax}: delete old records first`,
   );
 }
 
@@ -227,7 +236,8 @@ export async function tryErasure(
     try {
       batches = await records.readBatches(from, options);
     } catch (error) {
-      // An earlier version may have erased a part of a batch without trying it. The whole can be.
+      // An earlier version could erase a part of an unreadable batch, and reads of that batch then fail.
+      // Such a batch can be erased only as a whole: for the offsets 10 to 19, the range must include all ten.
       if (!isUnreadable(error)) throw error;
       from = Number(error.details["to_offset"]);
       if (range.from <= Number(error.details["from_offset"]) && from <= range.to) continue;

@@ -41,11 +41,11 @@ export class LogState implements SideState {
     const topics = this.topics.encode();
     const above = this.#above.encode();
     if (!this.#hadTopics && this.topics.size === 0 && !hasTopics(above)) return above;
-    const bytes = new Uint8Array(HEAD_BYTES + topics.length + above.length);
+    const bytes = new Uint8Array(STATE_HEAD_BYTES + topics.length + above.length);
     putU32(bytes, 0, VERSION);
     putU32(bytes, 4, topics.length);
-    bytes.set(topics, HEAD_BYTES);
-    bytes.set(above, HEAD_BYTES + topics.length);
+    bytes.set(topics, STATE_HEAD_BYTES);
+    bytes.set(above, STATE_HEAD_BYTES + topics.length);
     return bytes;
   }
 
@@ -58,14 +58,12 @@ export class LogState implements SideState {
 }
 
 const VERSION = 2;
-const HEAD_BYTES = 8;
-
 /** The size of the state's head, after which the topics begin. */
-export const STATE_HEAD_BYTES: number = HEAD_BYTES;
+export const STATE_HEAD_BYTES = 8;
 
 /** Whether an encoded state contains topics. */
 export function hasTopics(state: Uint8Array): boolean {
-  return state.length >= HEAD_BYTES && getU32(state, 0) === VERSION;
+  return state.length >= STATE_HEAD_BYTES && getU32(state, 0) === VERSION;
 }
 
 /** The encoded topics of an encoded state; empty if it has none. */
@@ -75,8 +73,8 @@ export function topicsIn(state: Uint8Array): Uint8Array {
 
 function split(bytes: Uint8Array): { readonly topics: Uint8Array; readonly above: Uint8Array } {
   if (!hasTopics(bytes)) return { topics: bytes.subarray(0, 0), above: bytes };
-  const end = HEAD_BYTES + getU32(bytes, 4);
-  return { topics: bytes.subarray(HEAD_BYTES, end), above: bytes.subarray(end) };
+  const end = STATE_HEAD_BYTES + getU32(bytes, 4);
+  return { topics: bytes.subarray(STATE_HEAD_BYTES, end), above: bytes.subarray(end) };
 }
 
 /** The erasures that an encoded state remembers. Does not decode its topics. */

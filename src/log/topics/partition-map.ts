@@ -23,6 +23,12 @@ export class PartitionMap<Value> {
     partitions.set(partition, value);
   }
 
+  delete({ topicId, partition }: PartitionId): void {
+    const partitions = this.#topics.get(topicId);
+    if (partitions?.delete(partition) === true) this.#size -= 1;
+    if (partitions?.size === 0) this.#topics.delete(topicId);
+  }
+
   /** Returns the values that the topic had. */
   deleteTopic(topicId: number): Value[] {
     const deleted = [...(this.#topics.get(topicId)?.values() ?? [])];

@@ -5,6 +5,7 @@ import {
   checkTopicSettings,
   DEFAULT_PARTITIONS,
   DEFAULT_TOPIC,
+  limitError,
   ProglogError,
   unknownTopic,
   withCompactionState,
@@ -15,7 +16,12 @@ import * as limits from "../limits.ts";
 import type { Topic, TopicTable } from "./topic-table.ts";
 
 /** An operator's change of a topic. It is checked when it is decided. */
-export type TopicRequest =
+export type TopicRequest = {
+  /** Fail unless the existing topic has this id. */
+  readonly topicId?: number | undefined;
+  /** The server asks for it, and may change its own notes. */
+  readonly isOfServer?: boolean | undefined;
+} & (
   | {
       readonly kind: "create" | "set";
       readonly name: string;
@@ -29,11 +35,10 @@ export type TopicRequest =
   | {
       readonly kind: "delete";
       readonly name: string;
-      /** Fail unless the topic has this id. */
-      readonly topicId?: number | undefined;
       /** Do nothing unless this is still the topic's id, and it has no records. */
       readonly ifEmptyId?: number | undefined;
-    };
+    }
+);
 
 /**
  * The entry for a request; undefined if it would change nothing. Throws `INVALID_ARGUMENT`,
@@ -54,9 +59,9 @@ export function planChange(request: TopicRequest, topics: TopicTable): TopicChan
   }
   const topic = topics.named(name);
   if (topic === undefined) throw unknownTopic(name, topics.names);
+  if ((request.topicId ?? topic.id) !== topic.id) throw unknownTopic(name);
   if (request.kind === "delete") {
-    const { topicId = topic.id, ifEmptyId } = request;
-    if (topicId !== topic.id) throw unknownTopic(name);
+    const { ifEmptyId } = request;
     const isKept = ifEmptyId !== undefined && (ifEmptyId !== topic.id || hasRecords(topic));
     return isKept ? undefined : { kind: "delete", topicId: topic.id };
   }
@@ -101,8 +106,8 @@ function checkRoom({ partitionCount, encodedBytes }: TopicTable, more: number): 
   // Topics of the reserve (`limits.topicsReserved`) must not prevent changes of settings.
   const fits = more === 0 || partitionCount + more <= partitionsMax;
   if (fits && encodedBytes <= topicStateBytesMax) return;
-  throw new ProglogError(
-    "RESOURCE_EXHAUSTED",
+  throw limitError(
+    "partitions",
     `the topics of this log have ${partitionCount} partitions, and names and settings of ${encodedBytes} bytes; at most ${partitionsMax} partitions and ${topicStateBytesMax} bytes are allowed: delete topics that are no longer needed`,
     { notAppended: true, details: { retryable: "false" } },
   );

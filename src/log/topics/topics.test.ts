@@ -4,7 +4,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
 import { ManualClock } from "../../../test/log/manual-clock.ts";
-import { decodeBatch, encodeBatch, ENTRY_TYPE, putU32, stampBatch } from "../../base/index.ts";
+import {
+  decodeBatch,
+  encodeBatch,
+  ENTRY_TYPE,
+  notesOfCreation,
+  putU32,
+  settingsOfExpiry,
+  stampBatch,
+} from "../../base/index.ts";
 import type { EntryType } from "../../base/index.ts";
 import type { Disk } from "../disk/disk.ts";
 import { realDisk } from "../disk/real-disk.ts";
@@ -361,6 +369,46 @@ test("retention by age and size removes the records of whole segments, topic by 
     assert.ok(lowest("large") > 350 && lowest("large") < 396, `${lowest("large")}`);
     assert.deepEqual(await log.planTopicRemovals(now), []);
     assert.equal((await valuesOf(log, "old")).length, 500 - lowest("old"));
+    await log.close();
+  }));
+
+test("an expiry keeps all records for its time, however old they are, and none for longer", () =>
+  withDirectory(async (directory) => {
+    const now = 1_800_000_000_000;
+    const clock = { now: () => now, monotonic: () => 0, after: () => () => undefined };
+    const first = await open(directory, { clock });
+    raiseLevel(first);
+    const notes = notesOfCreation("", now - 9_000);
+    for (const [name, agoMs, term, own] of [
+      ["due", 1_100, first.lastTerm, {}],
+      ["waiting", 900, first.lastTerm, {}],
+      ["of-an-earlier-leader", 1_100, first.lastTerm - 1, {}],
+      ["kept", 1_100, first.lastTerm, { "retention.ms": "-1" }],
+      ["compacted", 1_100, first.lastTerm, { "cleanup.policy": "compact" }],
+    ] as const) {
+      const expiry = settingsOfExpiry({ atMs: now - agoMs, keptMs: 1_000, term });
+      const settings = { ...notes, ...expiry, ...own };
+      put(
+        first,
+        ENTRY_TYPE.topic,
+        encodeTopicChange({ kind: "create", name, partitions: 1, settings }),
+      );
+      produce(first, [[first.topics.named(name)?.partitions[0] as Partition, ["a"]]], now - 5_000);
+    }
+    put(
+      first,
+      ENTRY_TYPE.topic,
+      encodeTopicChange({ kind: "create", name: "busy", partitions: 1, settings: {} }),
+    );
+    produce(first, [[first.topics.named("busy")?.partitions[0] as Partition, ["a"]]], now);
+    await commit(first);
+    await first.close();
+    const log = await open(directory, { clock });
+    const removals = await log.planTopicRemovals(now);
+    assert.deepEqual(
+      removals.map(({ topicId }) => log.topics.withId(topicId)?.name),
+      ["due"],
+    );
     await log.close();
   }));
 

@@ -1,11 +1,15 @@
 import {
+  abortError,
   admitBatch,
   assert,
   AssertionError,
   checkRecord,
   isCompressed,
   labelsBy,
+  limitError,
   ProglogError,
+  reported,
+  reportLimit,
   spanErrorOf,
   validateBatchHeader,
   withFields,
@@ -37,7 +41,6 @@ import { TransactionTimeouts } from "../transactions/timeouts.ts";
 import { Answers } from "./answers.ts";
 import type { DecisionRound } from "./append-rules.ts";
 import {
-  abortError,
   batchStamp,
   checkBatches,
   checkConditions,
@@ -53,6 +56,7 @@ import { Proposal, proposalBytes, ProposalQueue } from "./proposals.ts";
 import type {
   BatchesContent,
   Content,
+  Hold,
   ProducerContent,
   RecordsContent,
   TransactionContent,
@@ -80,7 +84,7 @@ export interface AppendsDeps {
 }
 
 /**
- * The appends of a replica: validates them, has them decided in order of arrival (`Decider`), and
+ * The appends of a replica: validates them, has them decided (`ProposalQueue`, `Decider`), and
  * answers them when they are committed.
  *
  * Pending proposals are decided when this replica leads and its disk is idle; proposals that arrive
@@ -134,6 +138,7 @@ export class Appends {
     this.#leader = deps.leader;
     this.#ordered = new OrderedAppends({
       inflate,
+      observer: deps.observer,
       propose: (content, options) => this.propose(content, options),
     });
     const comparisons = new Comparisons({
@@ -150,6 +155,12 @@ export class Appends {
     this.#producers.transactionOwnerOf = (id) =>
       this.#log.topics.transactions.ofProducer(id)?.owner;
     this.#transactions = new TransactionRules(deps.log);
+    this.#transactions.onDropped = ({ owner, transactionalId }) =>
+      reportLimit(deps.observer, "transactional_ids", owner, transactionalId);
+    this.#producers.onDropped = ({ owner, id }) => {
+      // Every replica drops the same producer, and does so again when it replays its log.
+      if (this.isLeading) reportLimit(deps.observer, "producers", owner, String(id));
+    };
     this.#timeouts = new TransactionTimeouts({
       expire: (row, request) => void this.#expire(row, request),
       ...deps,
@@ -168,6 +179,11 @@ export class Appends {
   /** Whether this replica decides appends. */
   get isLeading(): boolean {
     return this.#failure === undefined && this.#consensus.isEstablished;
+  }
+
+  /** See `Topics.isChanging`. */
+  isChanging(topic: string): boolean {
+    return this.#queue.isChanging(topic);
   }
 
   /**
@@ -251,6 +267,18 @@ export class Appends {
     await this.#inOrder(content, options, unchecked);
     assert(content.appended !== undefined, "appended batches have offsets");
     return content.appended;
+  }
+
+  /**
+   * Lets an append with an expected offset succeed in a busy partition. Returns the function that ends the
+   * hold. Call it soon: the appends behind those that wait, on the same stream, wait too.
+   */
+  hold(hold: Hold): () => void {
+    const release = this.#queue.hold(hold);
+    return () => {
+      release();
+      this.#consensus.wake();
+    };
   }
 
   /** Creates, changes or deletes a topic. Rejects with the errors of `planChange`. */
@@ -364,19 +392,16 @@ export class Appends {
     return proposal;
   }
 
-  #refusal(
-    content: Content,
-    bytes: number,
-    { signal, stream }: AppendOptions,
-  ): ProglogError | undefined {
+  #refusal(content: Content, bytes: number, options: AppendOptions): ProglogError | undefined {
+    const { signal, stream, origin } = options;
     if (signal?.aborted === true) return abortError(signal);
     if (stream?.failed !== undefined) return stream.failed;
     if (this.#failure !== undefined) return this.#failure;
     if (this.#closed) return stopping();
     if (!this.#consensus.isLeader && !this.#consensus.isAlone) return this.notLeader();
-    // A round has its own limit, and a refusal would discard all its work.
-    if (this.#queue.hasRoomFor(bytes) || content.kind === "compaction") return undefined;
-    return new ProglogError("RESOURCE_EXHAUSTED", "too many appends are pending; retry later");
+    if (this.#queue.hasRoomFor(content, bytes, options)) return undefined;
+    const full = limitError("pending_appends", "too many appends are pending; retry later");
+    return reported(this.#observer, full, origin?.subject);
   }
 
   // --- deciding ------------------------------------------------------------------------------------

@@ -4,6 +4,7 @@ import {
   batchCodec,
   DEFAULT_TOPIC,
   gapBatch,
+  invalid,
   isCompressed,
   isGapBatch,
   lacksNewestTime,
@@ -178,13 +179,4 @@ export function refuseEarly(caught: unknown, { stream }: AppendOptions): Proglog
 
 function isWhole(value: number, max: number): boolean {
   return Number.isSafeInteger(value) && value >= 0 && value <= max;
-}
-
-function invalid(message: string): ProglogError {
-  return new ProglogError("INVALID_ARGUMENT", message);
-}
-
-/** The error for an aborted signal. */
-export function abortError(signal: AbortSignal): ProglogError {
-  return ProglogError.from(signal.reason, "CANCELLED");
 }

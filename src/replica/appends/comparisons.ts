@@ -85,7 +85,8 @@ export class Comparisons {
     try {
       // Two separate waits, so that during the disk read only the proposal keeps the repeated batch
       // in memory.
-      const original = cached ?? (await Promise.race([limit, this.#originals.read(place)]));
+      const original =
+        cached ?? (await Promise.race([limit, this.#originals.read(place, proposal.subject)]));
       const comparison = this.#haveSameRecords(original, batchOf(proposal.content), late.signal);
       outcome = (await Promise.race([limit, comparison])) ? "same" : "other";
     } catch (caught) {
@@ -174,12 +175,12 @@ class Originals {
   }
 
   /** Reads the batch from disk. Rejects with the errors of `Log.readBatches`. */
-  read(place: Place): Promise<Uint8Array> {
+  read(place: Place, subject: string | undefined): Promise<Uint8Array> {
     const key = keyOf(place);
     const known = this.#reading.get(key);
     if (known !== undefined) return known;
     const reading = this.#turns
-      .run(() => this.#readNow(place))
+      .run(() => this.#readNow(place), subject)
       .finally(() => this.#reading.delete(key));
     this.#reading.set(key, reading);
     return reading;

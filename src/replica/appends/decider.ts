@@ -5,11 +5,18 @@ import {
   isGapBatch,
   ProglogError,
   putU32,
+  reported,
   stampAppendTime,
   stampBatch,
   TRANSACTIONS_LEVEL,
 } from "../../base/index.ts";
-import type { AppendAnswer, AppendedBatch, ProducerStamp, RecordInput } from "../../base/index.ts";
+import type {
+  AppendAnswer,
+  AppendedBatch,
+  Observer,
+  ProducerStamp,
+  RecordInput,
+} from "../../base/index.ts";
 import {
   encodeLogStart,
   encodeParts,
@@ -71,6 +78,7 @@ export interface DeciderDeps {
   readonly refusals: Refusals;
   readonly comparisons: Comparisons;
   readonly transactions: TransactionRules;
+  readonly observer: Observer;
 }
 
 /**
@@ -88,6 +96,7 @@ export class Decider {
   readonly #comparisons: Comparisons;
   readonly #log: DeciderDeps["log"];
   readonly #transactions: TransactionRules;
+  readonly #observer: Observer;
 
   readonly #builder = new BatchBuilder();
   /** The end of the log during a turn, including entries that are not passed to the log yet. */
@@ -125,6 +134,7 @@ export class Decider {
     this.#refusals = deps.refusals;
     this.#comparisons = deps.comparisons;
     this.#transactions = deps.transactions;
+    this.#observer = deps.observer;
     this.#topics = new TopicRules(deps);
   }
 
@@ -733,6 +743,9 @@ export class Decider {
   }
 
   #refuse(proposal: Proposal, round: DecisionRound, error: ProglogError, waitIndex: number): void {
+    const { content, subject } = proposal;
+    const isCreation = content.kind === "topic" && content.request.kind === "create";
+    reported(this.#observer, error, isCreation ? content.request.creator : subject);
     proposal.refuse(error, waitIndex);
     if (waitIndex > 0 && round.confirmsRefusals) this.#refusals.add(proposal);
     else this.#answerOrWait(proposal, round);

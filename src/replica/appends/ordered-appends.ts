@@ -1,13 +1,17 @@
 import {
-  AssertionError,
+  abortError,
   BATCH_ATTRIBUTES,
   BATCH_CODEC,
   BATCH_OVERHEAD_BYTES,
   batchCodec,
   claimedInflatedBytes,
   correctNewestTime,
+  limitError,
   PiecewiseCheck,
+  problemOf,
   ProglogError,
+  Quota,
+  reported,
   unsupportedCompression,
 } from "../../base/index.ts";
 import type {
@@ -15,14 +19,16 @@ import type {
   AppendOptions,
   AppendStream,
   InflateInPieces,
+  Observer,
 } from "../../base/index.ts";
 import * as limits from "../limits.ts";
-import { abortError, notAppended } from "./checks.ts";
+import { notAppended } from "./checks.ts";
 import type { UncheckedBatch } from "./checks.ts";
 import { proposalBytes } from "./proposals.ts";
 import type { Content } from "./proposals.ts";
 
 export interface OrderedAppendsDeps {
+  readonly observer: Observer;
   /** If undefined, compressed batches are refused with `UNSUPPORTED_COMPRESSION`. */
   readonly inflate: InflateInPieces | undefined;
   /** Receives appends in the order in which they are to be decided. */
@@ -86,8 +92,11 @@ export class OrderedAppends {
     unchecked: readonly UncheckedBatch[] = [],
   ): Promise<AppendAnswer> {
     const sources = sourcesOf(options);
-    const leave = this.#backlog.enter(sources[0], content);
-    if (leave === undefined) return this.refuse(tooMuchWaits(), options);
+    const subject = options.origin?.subject;
+    const leave = this.#backlog.enter(sources[0], content, subject);
+    if (leave === undefined) {
+      return this.refuse(reported(this.#deps.observer, tooMuchWaits(), subject), options);
+    }
     return new Promise((resolve, reject) => {
       const waiting = { content, options, unchecked, resolve, reject, refusal: undefined };
       this.#waiting.add(waiting);
@@ -120,8 +129,7 @@ export class OrderedAppends {
       await this.#check(waiting);
       if (waiting.refusal === undefined) resolve(this.#deps.propose(content, options));
     } catch (caught) {
-      if (caught instanceof AssertionError) throw caught;
-      this.#refuse(waiting, ProglogError.from(caught));
+      this.#refuse(waiting, problemOf(caught));
     }
   }
 
@@ -156,7 +164,8 @@ export class OrderedAppends {
     };
     // Other codecs than gzip are decompressed as a whole, and `InflationBacklog` does not count them.
     const bytesMax = isOnlyForTime ? limits.smallInflatedBytesMax : limits.inflatedBatchBytesMax;
-    await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { codec, bytesMax, take });
+    const subject = waiting.options.origin?.subject;
+    await inflate(batch.subarray(BATCH_OVERHEAD_BYTES), { codec, bytesMax, take, subject });
     check.end();
     correctNewestTime(batch, header, newestMs);
   }
@@ -188,7 +197,7 @@ function sourcesOf({ origin, stream, stamp }: AppendOptions): readonly Source[] 
 function tooMuchWaits(): ProglogError {
   const message =
     "too many compressed batches are waiting for validation; send fewer at once, or use a lower compression ratio";
-  return new ProglogError("RESOURCE_EXHAUSTED", message);
+  return limitError("compressed_appends", message);
 }
 
 /**
@@ -197,26 +206,27 @@ function tooMuchWaits(): ProglogError {
  * memory.
  *
  * An owner may use at most as much as remains free after it, so that there is always room for
- * another owner.
+ * another owner. A subject can have many owners, so it has a share too.
  */
 export class InflationBacklog {
-  #bytes = 0;
+  readonly #bytes = new Quota(limits.inflationBacklogBytesMax);
   readonly #bytesOf = new Map<unknown, number>();
 
   /**
    * Charges the owner. Returns a function that releases the charge, or undefined if there is no
    * room.
    */
-  enter(owner: unknown, content: Content): (() => void) | undefined {
+  enter(owner: unknown, content: Content, subject = ""): (() => void) | undefined {
     const bytes = chargeOf(content);
     const ownBytes = this.#bytesOf.get(owner) ?? 0;
-    if (ownBytes + bytes > limits.inflationBacklogBytesMax - this.#bytes) return undefined;
-    this.#charge(owner, bytes);
-    return () => this.#charge(owner, -bytes);
+    if (ownBytes + bytes > this.#bytes.max - this.#bytes.total) return undefined;
+    if (!this.#bytes.admits(subject, bytes)) return undefined;
+    this.#charge(owner, subject, bytes);
+    return () => this.#charge(owner, subject, -bytes);
   }
 
-  #charge(owner: unknown, bytes: number): void {
-    this.#bytes += bytes;
+  #charge(owner: unknown, subject: string, bytes: number): void {
+    this.#bytes.add(subject, bytes);
     const ownBytes = (this.#bytesOf.get(owner) ?? 0) + bytes;
     if (ownBytes === 0) this.#bytesOf.delete(owner);
     else this.#bytesOf.set(owner, ownBytes);

@@ -1,4 +1,11 @@
-import { assert, Deque, ProglogError, recordSize } from "../../base/index.ts";
+import {
+  assert,
+  isInternalName,
+  ProglogError,
+  recordSize,
+  Shares,
+  Turns,
+} from "../../base/index.ts";
 import type {
   AppendAnswer,
   AppendedBatch,
@@ -19,6 +26,7 @@ import { TRANSACTIONAL_EPOCHS } from "../producers/codec.ts";
 import type { TransactionRequest } from "../transactions/rules.ts";
 import { leaderTarget } from "./checks.ts";
 import type { CompactionContent } from "./compaction-rules.ts";
+import { PendingAppends, turnsOfAppend } from "./pending.ts";
 
 /** The content of a proposal. */
 export type Content =
@@ -244,18 +252,21 @@ function requestBytes({ kind, request }: TransactionRequest): number {
 }
 
 /**
- * Undecided appends in order of arrival. The queue also counts unanswered appends that were removed
- * from it; it is full at `proposalsMax` appends or `proposalsBytesMax` bytes.
+ * Undecided appends. Subjects take turns, and the appends of each keep their order of arrival. The queue
+ * also counts unanswered appends that were removed from it, in `PendingAppends`.
  *
  * An append that cannot be decided yet is set aside, with the later appends that must not overtake
  * it: those of its stream, or without a stream, those of its producer. Two streams of one producer
  * may overtake each other, because the producer's sequences define the order.
  */
 export class ProposalQueue {
-  readonly #waiting = new Deque<Proposal>();
+  readonly #waiting = new Turns<Proposal>();
   readonly #aside = new Map<AppendStream | number | undefined, Proposal[]>();
-  #unanswered = 0;
-  #unansweredBytes = 0;
+  readonly #pending = new PendingAppends();
+  /** The unanswered deletions of topics and changes of their partitions, by name. */
+  readonly #changes = new Shares();
+  /** Each has the proposals that it has set aside. */
+  readonly #holds = new Map<Hold, Proposal[]>();
 
   /** The number of queued proposals, without those set aside. */
   get length(): number {
@@ -264,20 +275,22 @@ export class ProposalQueue {
 
   /** The number of appends without an answer, in the queue or not. */
   get unanswered(): number {
-    return this.#unanswered;
+    return this.#pending.count;
   }
 
-  hasRoomFor(bytes: number): boolean {
+  hasRoomFor(content: Content, bytes: number, options: AppendOptions): boolean {
     return (
-      this.#unanswered < limits.proposalsMax &&
-      this.#unansweredBytes + bytes <= limits.proposalsBytesMax
+      isOfServer(content, options) || this.#pending.admits(options.origin?.subject ?? "", bytes)
     );
   }
 
+  isChanging(topic: string): boolean {
+    return this.#changes.of(topic) > 0;
+  }
+
   push(proposal: Proposal): void {
-    this.#waiting.push(proposal);
-    this.#unanswered += proposal.count;
-    this.#unansweredBytes += proposal.bytes;
+    this.#waiting.push(proposal.subject ?? "", proposal);
+    this.#count(proposal, 1);
   }
 
   peek(): Proposal | undefined {
@@ -286,17 +299,38 @@ export class ProposalQueue {
 
   /** Removes the first proposal. It counts as unanswered until `answered`. */
   shift(): Proposal | undefined {
-    return this.#waiting.shift();
+    const first = this.#waiting.peek();
+    return first && this.#waiting.shift(turnsOfAppend(first.count, first.bytes));
   }
 
-  /** Whether a proposal that this one must not overtake was set aside. */
+  /** Whether a proposal must be set aside: it must not overtake one that was, or a hold applies to it. */
   isHeldUp(proposal: Proposal): boolean {
-    return this.#aside.size > 0 && this.#aside.has(rowOf(proposal));
+    if (this.#aside.size > 0 && this.#aside.has(rowOf(proposal))) return true;
+    if (this.#holds.size === 0) return false;
+    const { to, content, stream } = proposal;
+    const targets = content.kind === "batches" ? content.batches.map((each) => each.to) : [to];
+    for (const [{ topic, partition, except }, held] of this.#holds) {
+      const isThere = targets.some((each) => each?.topic === topic && each.partition === partition);
+      if (!isThere || stream === except) continue;
+      held.push(proposal);
+      return true;
+    }
+    return false;
+  }
+
+  /** Returns the function that ends the hold. */
+  hold(hold: Hold): () => void {
+    const held: Proposal[] = [];
+    this.#holds.set(hold, held);
+    return () => {
+      this.#holds.delete(hold);
+      for (const proposal of held.splice(0).reverse()) this.restore(proposal);
+    };
   }
 
   /** Sets the first proposal aside until `restore`. */
   setAside(): void {
-    const proposal = this.#waiting.shift();
+    const proposal = this.shift();
     assert(proposal !== undefined, "the queue is not empty");
     const row = this.#aside.get(rowOf(proposal));
     if (row === undefined) this.#aside.set(rowOf(proposal), [proposal]);
@@ -311,7 +345,7 @@ export class ProposalQueue {
     const row = this.#aside.get(rowOf(proposal));
     if (row?.[0] !== proposal) return;
     this.#aside.delete(rowOf(proposal));
-    for (const each of row.reverse()) this.#waiting.unshift(each);
+    for (const each of row.reverse()) this.#waiting.unshift(each.subject ?? "", each);
   }
 
   restoreAll(): void {
@@ -319,14 +353,38 @@ export class ProposalQueue {
   }
 
   answered(proposal: Proposal): void {
-    this.#unanswered -= proposal.count;
-    this.#unansweredBytes -= proposal.bytes;
+    this.#count(proposal, -1);
   }
 
   *[Symbol.iterator](): Generator<Proposal, void> {
     for (const row of this.#aside.values()) yield* row;
     yield* this.#waiting;
   }
+
+  #count({ subject = "", count, bytes, content }: Proposal, sign: 1 | -1): void {
+    this.#pending.add(subject, sign * count, sign * bytes);
+    if (content.kind !== "topic") return;
+    const { request } = content;
+    const isReshaped = request.kind === "set" && request.partitions !== undefined;
+    if (isReshaped || request.kind === "delete") this.#changes.add(request.name, sign);
+  }
+}
+
+/**
+ * Rounds of compaction and the state of groups have limits of their own. A refusal would discard all the
+ * work of a round, or fail the groups of all subjects.
+ */
+function isOfServer(content: Content, { origin, to }: AppendOptions): boolean {
+  if (content.kind === "compaction") return true;
+  const target = content.kind === "batches" ? content.batches[0]?.to : to;
+  return origin === undefined && target !== undefined && isInternalName(target.topic);
+}
+
+/** The appends to a partition wait, except those of one stream. */
+export interface Hold {
+  readonly topic: string;
+  readonly partition: number;
+  readonly except: AppendStream;
 }
 
 function rowOf({ stream, stamp }: Proposal): AppendStream | number | undefined {

@@ -6,10 +6,12 @@ import {
   isInternalName,
   otherPartitionCount,
   ProglogError,
+  settingsOfClient,
   TOPICS_LEVEL,
   TRANSACTIONS_LEVEL,
   unknownPartition,
   unknownTopic,
+  withFields,
 } from "../../base/index.ts";
 import type { AppendTarget } from "../../base/index.ts";
 import { ENTRY_TYPE, planChange } from "../../log/index.ts";
@@ -113,12 +115,31 @@ export class TopicRules {
 
   /** The entry for an operator's request. Throws the errors of `planChange`. */
   plan(request: TopicRequest): TopicChange | undefined {
-    const planned = planChange(request, this.#deps.log.topics);
+    const planned = this.#planned(request);
     const change = planned && this.#allowed(planned);
     if (change?.kind === "delete") this.#deps.creators.deleted(request.name);
     const creator = request.kind === "create" ? ownerOf(request.creator) : "";
     if (creator !== "") this.#deps.creators.created(request.name, creator);
     return change;
+  }
+
+  /** The server's own topics may use the reserve, and only its requests change its notes. */
+  #planned(request: TopicRequest): TopicChange | undefined {
+    const { topics } = this.#deps.log;
+    if (request.kind === "delete") return planChange(request, topics);
+    const { kind, name, settings = {}, creator } = request;
+    if (request.isOfServer !== true) {
+      const present = kind === "set" ? topics.named(name)?.settings : undefined;
+      const allowed = settingsOfClient(name, settings, present);
+      return planChange(withFields(request, { settings: allowed }), topics);
+    }
+    try {
+      return planChange(request, topics);
+    } catch (caught) {
+      const isFull = ProglogError.from(caught).code === "RESOURCE_EXHAUSTED";
+      if (kind !== "create" || !isFull || !this.#mayUseReserve(name, creator)) throw caught;
+      return { kind, name, partitions: 1, settings };
+    }
   }
 
   /** The entry for a proposal, and the feature level that it needs. Throws the reason to refuse it. */
@@ -158,7 +179,12 @@ export class TopicRules {
     } catch (caught) {
       const isFull = ProglogError.from(caught).code === "RESOURCE_EXHAUSTED";
       if (!isFull || !this.#mayUseReserve(name, subject)) throw caught;
-      return this.#allowed({ kind: "create", name, partitions: 1, settings: {} });
+      return this.#allowed({
+        kind: "create",
+        name,
+        partitions: 1,
+        settings: settingsOfClient(name, {}),
+      });
     }
   }
 

@@ -3,10 +3,13 @@
  * others to a hidden copy, and switches all replicas to it with one entry. One round runs at a time.
  *
  *     due.ts, compactor.ts    which partition is next
+ *     allowance.ts            how often it may be copied
  *     marking.ts, copying.ts  functions of batches, without clock or disk
  *     round.ts, pace.ts       reading, appending and waiting
  */
+import { compactionOf } from "../../base/index.ts";
 import type { PartitionId } from "../../log/index.ts";
+import { Allowance } from "./allowance.ts";
 import { CompactedTopics } from "./compacted-topics.ts";
 import { Compactor } from "./compactor.ts";
 import type { CompactorDeps, ReplicaParts } from "./dependencies.ts";
@@ -18,6 +21,7 @@ export class Compaction {
   readonly #deps: CompactorDeps;
   readonly #topics: CompactedTopics;
   #isOn: boolean;
+  readonly #allowance: Allowance;
   readonly #compactor: Compactor;
   /** The partitions that get a round at the next look, by `keyOf`. */
   readonly #relocations = new Set<string>();
@@ -28,7 +32,8 @@ export class Compaction {
     const { codecs, memory } = options ?? {};
     this.#deps = { limits: limitsOf(options ?? {}), codecs, memory, ...parts };
     this.#topics = new CompactedTopics(parts.log.committedTopics);
-    this.#compactor = new Compactor(this.#deps, this.#topics);
+    this.#allowance = new Allowance(options?.extraBytesPerHour ?? 0, parts.log.committedTopics);
+    this.#compactor = new Compactor(this.#deps, this.#topics, this.#allowance);
     this.#isOn = options !== undefined;
   }
 
@@ -60,9 +65,23 @@ export class Compaction {
     return running?.topicId === id.topicId && running.partition === id.partition;
   }
 
-  /** Gives a partition a round whatever it removes, which moves its records to the end of the log. */
+  /** Schedules a round even if it removes nothing. It moves the records to the end of the log. */
   relocate(id: PartitionId): void {
     if (this.#isOn) this.#relocations.add(keyOf(id));
+  }
+
+  /** See `PartitionCompaction.deferredUntilMs`. It follows from the table, so every replica can answer. */
+  deferredUntilMs(id: PartitionId): number | undefined {
+    const partition = this.#deps.log.committedTopics.table.partition(id);
+    if (partition === undefined || partition.ownBytes === 0) return undefined;
+    const nowMs = this.#deps.clock.now();
+    const untilMs = Math.floor(nowMs) + this.#allowance.waitMs(partition, nowMs);
+    const compaction = untilMs > nowMs ? compactionOf(partition.topic.settings) : undefined;
+    if (compaction?.state !== "enabled") return undefined;
+    // A follower assumes that records have waited since the last round.
+    const sinceMs =
+      this.#compactor.waitingSinceMs(partition) ?? partition.lastRound?.timeMs ?? nowMs;
+    return untilMs > sinceMs + compaction.rule.lagMsMax ? untilMs : undefined;
   }
 
   /** Updates the gauges. */
@@ -75,6 +94,10 @@ export class Compaction {
     const dueMs = appends.isLeading ? this.#compactor.oldestDueMs : 0;
     observer.gauge("compaction_dirty_bytes", dirtyBytes);
     observer.gauge("compaction_oldest_due_seconds", dueMs / 1_000);
+    observer.gauge(
+      "compaction_deferred_topics",
+      appends.isLeading ? this.#compactor.lateTopics : 0,
+    );
   }
 
   /** Ends the running round. Resolves after its last read, and after the answer to its last proposal. */

@@ -1,8 +1,9 @@
-import { labelsBy, ProglogError } from "../../base/index.ts";
+import { backoffMs, labelsBy, problemOf, ProglogError } from "../../base/index.ts";
 import type { CompactionRule, Fields } from "../../base/index.ts";
 import type { Partition, PartitionId } from "../../log/index.ts";
 import { basisOf } from "../appends/compaction-rules.ts";
 import * as limits from "../limits.ts";
+import type { Allowance } from "./allowance.ts";
 import type { CompactedTopic, CompactedTopics } from "./compacted-topics.ts";
 import type { CompactorDeps } from "./dependencies.ts";
 import { causeOf, lagMsOf, REST_FACTOR, tombstoneState } from "./due.ts";
@@ -10,14 +11,13 @@ import type { Cause, Skipped, Waiting } from "./due.ts";
 import { Pace } from "./pace.ts";
 import { Round } from "./round.ts";
 import type { RoundPlan, RoundResult } from "./round.ts";
-import { problemOf } from "./sources.ts";
 
 const OUTCOME = labelsBy("outcome");
 /** Looking at a partition, and a read for it, take as long as these numbers of bytes in a round. */
 const LOOK_WORK_BYTES = 256;
 const READ_WORK_BYTES = 64 * 1024;
 
-/** What a leader has found out about a partition. A change of its settings or an erasure ends it. */
+/** What a leader knows about a partition. It is discarded after a change of settings or an erasure. */
 interface Notes {
   readonly compacted: CompactedTopic;
   /** The index of its last erasure. */
@@ -48,6 +48,10 @@ interface Plan extends RoundPlan {
 export class Compactor {
   readonly #deps: CompactorDeps;
   readonly #topics: CompactedTopics;
+  readonly #allowance: Allowance;
+  /** The ids of topics that are behind their lag for lack of an allowance: at the last look, and at this one. */
+  #late = new Set<number>();
+  #lateNow = new Set<number>();
   readonly #notes = new WeakMap<Partition, Notes>();
   /** Invalid settings that were reported. */
   readonly #reported = new WeakSet<CompactedTopic>();
@@ -65,7 +69,8 @@ export class Compactor {
   #round: Round | undefined;
   #isClosed = false;
 
-  constructor(deps: CompactorDeps, topics: CompactedTopics) {
+  constructor(deps: CompactorDeps, topics: CompactedTopics, allowance: Allowance) {
+    this.#allowance = allowance;
     this.#deps = deps;
     this.#topics = topics;
   }
@@ -86,6 +91,17 @@ export class Compactor {
     return 0;
   }
 
+  /** The topics whose allowance keeps them behind `max.compaction.lag.ms`. */
+  get lateTopics(): number {
+    return this.#late.size;
+  }
+
+  /** When the oldest record without a round was appended, if this replica has read that as a leader. */
+  waitingSinceMs(partition: Partition): number | undefined {
+    const first = this.#notes.get(partition)?.first;
+    return first?.offset === partition.ownLowestOffset ? first.appendedAt : undefined;
+  }
+
   close(): void {
     this.#isClosed = true;
     this.#round?.close();
@@ -96,8 +112,10 @@ export class Compactor {
   async look(relocates: (id: PartitionId) => boolean): Promise<void> {
     const pace = (this.#pace = new Pace(this.#deps));
     await this.#cancelLeftover();
+    this.#lateNow = new Set();
     const due = await this.#findDue(relocates, pace);
     if (due === undefined) return;
+    this.#late = this.#lateNow;
     for (const partition of [...this.#dueSince.keys()]) {
       if (!this.#mayContinue) return;
       const candidate = due.get(partition);
@@ -246,6 +264,12 @@ export class Compactor {
     const isOver = state === "expired" || state === "doubtful";
     const cause = isOver ? "tombstones" : relocates ? "relocation" : due?.cause;
     if (cause === undefined) return undefined;
+    // The operator's limit of the size causes relocations, and no setting of the topic.
+    const waitMs = relocates ? 0 : this.#allowance.waitMs(partition, nowMs);
+    if (waitMs > 0) {
+      if ((due?.waiting.ageMs ?? 0) >= rule.lagMsMax) this.#noteLate(partition, waitMs);
+      return undefined;
+    }
     const endOffset = Math.max(partition.ownLowestOffset, partition.stableOffset);
     return {
       partition,
@@ -256,6 +280,17 @@ export class Compactor {
       expiredOffset: state === "expired" ? (tombstones?.offset ?? 0) : 0,
       waiting: due?.waiting ?? { bytes: 0, endOffset },
     };
+  }
+
+  #noteLate(partition: Partition, waitMs: number): void {
+    const { topicId } = partition;
+    const isKnown = this.#late.has(topicId) || this.#lateNow.has(topicId);
+    this.#lateNow.add(topicId);
+    if (isKnown) return;
+    const reason =
+      "the topic is behind max.compaction.lag.ms, because its rounds copy much more than clients append: raise that setting, or the servers' compaction-extra-bytes-per-hour";
+    const fields = fieldsOf(partition, { wait_ms: waitMs, reason });
+    this.#deps.observer.log("warn", "compaction.deferred", fields);
   }
 
   /** Reads one batch after each round, and searches by time only if a round may be due. */
@@ -322,6 +357,8 @@ export class Compactor {
     const durationMs = clock.monotonic() - startedAt;
     observer.count("compaction_rounds_total", 1, OUTCOME(result.outcome));
     this.#report(partition, result, durationMs);
+    if (result.outcome !== "finished")
+      this.#allowance.wasted(partition, round.copiedBytes, clock.now());
     if (result.outcome === "cancelled") return;
     if (round.problem !== undefined) {
       this.#noteProblem(candidate, round.problem, durationMs);
@@ -378,7 +415,7 @@ export class Compactor {
       observer.log("warn", "compaction.stopped", fields);
     }
     const count = notes.retry?.count ?? 0;
-    const delayMs = Math.min(given.retryMs * 2 ** Math.min(count, 30), limits.compactionRetryMsMax);
+    const delayMs = backoffMs(count + 1, given.retryMs, limits.compactionRetryMsMax);
     const atMs = clock.monotonic() + Math.max(delayMs, REST_FACTOR * durationMs);
     notes.retry = { code, count: count + 1, atMs };
   }

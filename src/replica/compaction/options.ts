@@ -19,6 +19,8 @@ export interface CompactionMemory {
 
 export interface CompactionOptions {
   readonly limits?: Partial<CompactionLimits> | undefined;
+  /** What the rounds of a topic may copy beyond a multiple of its appends. Default: 0, no limit. */
+  readonly extraBytesPerHour?: number | undefined;
   /** Without them, a round ends before the first compressed batch. */
   readonly codecs?: CompactionCodecs | undefined;
   /** Default: the memory is not counted. */

@@ -2,6 +2,7 @@ import {
   assert,
   isCompressed,
   isGapBatch,
+  problemOf,
   ProglogError,
   readBatchHeader,
   retentionOf,
@@ -27,7 +28,7 @@ import { Marking } from "./marking.ts";
 import type { Marks, Span, Tally } from "./marking.ts";
 import type { CompactionMemory } from "./options.ts";
 import type { Pace } from "./pace.ts";
-import { BATCH_WORK_BYTES, batchesIn, isUndecodable, Opener, problemOf } from "./sources.ts";
+import { BATCH_WORK_BYTES, batchesIn, isUndecodable, Opener } from "./sources.ts";
 
 /** A batch of a copy expires at most this share of `retention.ms` later than its oldest record. */
 const PERIOD_SHARE = 1 / 16;
@@ -42,7 +43,7 @@ export interface RoundPlan {
   readonly endOffset: number;
   /** The round ends before the first own batch that was not appended before this time. */
   readonly appendedBefore: number;
-  /** The tombstones of the present copy, if their time goes on. */
+  /** The tombstones of the present copy, if they have not expired. */
   readonly keptTombstones: Tombstones | undefined;
   /** Tombstones below it are removed. */
   readonly expiredOffset: number;
@@ -80,6 +81,8 @@ export class Round {
   readonly of: PartitionId;
   /** Why the round has failed, or has ended before the planned offset. */
   problem: ProglogError | undefined;
+  /** What it has appended to its copy. */
+  copiedBytes = 0;
   readonly #deps: CompactorDeps;
   readonly #plan: RoundPlan;
   readonly #pace: Pace;
@@ -301,7 +304,10 @@ export class Round {
       limits,
       codecs,
       pace: this.#pace,
-      propose: (step) => this.#propose({ step }),
+      propose: (step) => {
+        this.copiedBytes += step.payload.length;
+        return this.#propose({ step });
+      },
     });
     for (const span of marks.spans) await this.#copySpan(span, marks, copying, writer);
     assert(copying.recordCount === marks.tally.keptRecords, "the copy has all survivors");
@@ -393,7 +399,7 @@ export class Round {
     this.#heldBytes = bytes;
   }
 
-  /** Throws if the round cannot succeed. The leader's rules have the last word; this saves work. */
+  /** Throws if the round cannot succeed. This only saves work: the leader checks each proposal too. */
   #check(): void {
     if (this.#refusal !== undefined) throw this.#refusal;
     const { removals, table } = this.#deps.log.committedTopics;

@@ -1,6 +1,5 @@
 /** Reads the batches that a round takes its records from. */
 import {
-  AssertionError,
   batchCodec,
   ProglogError,
   RecordCursor,
@@ -22,12 +21,6 @@ const UNDECODABLE: ReadonlySet<string> = new Set([
 export const BATCH_WORK_BYTES = 1_024;
 /** Decompressing and validating a byte takes as long as reading this number. */
 const INFLATED_WORK_BYTES = 2;
-
-/** Compaction runs in the background, so errors of the disk or a lack of memory must not end the server. */
-export function problemOf(caught: unknown): ProglogError {
-  if (caught instanceof AssertionError) throw caught;
-  return ProglogError.from(caught);
-}
 
 export function isUndecodable(error: unknown): error is ProglogError {
   return error instanceof ProglogError && UNDECODABLE.has(error.code);

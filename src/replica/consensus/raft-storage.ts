@@ -1,4 +1,4 @@
-import { assert, Deque, ProglogError } from "../../base/index.ts";
+import { assert, Deque, firstIndexWhere, ProglogError, sleep } from "../../base/index.ts";
 import type { Clock, Observer } from "../../base/index.ts";
 import type { Log, PrefixMarker, TermRun } from "../../log/index.ts";
 import type { Entry, InitialState, Snapshot, Storage } from "../../raft/index.ts";
@@ -177,14 +177,8 @@ export class RaftStorage implements Storage {
     const runs = this.#runs;
     const last = runs[runs.length - 1] as TermRun;
     if (index >= last.fromIndex) return last.term;
-    let low = 0;
-    let high = runs.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((runs[middle] as TermRun).fromIndex <= index) low = middle + 1;
-      else high = middle;
-    }
-    return runs[low - 1]?.term;
+    const later = firstIndexWhere(runs.length, (at) => (runs[at] as TermRun).fromIndex > index);
+    return runs[later - 1]?.term;
   }
 
   entries(
@@ -255,7 +249,7 @@ export class RaftStorage implements Storage {
       const ms = this.#pace.pauseMs(low, { commitIndex, lastIndex: this.#lastIndex });
       if (ms === 0) return;
       const sliceMs = Math.min(ms, limits.catchUpStuckMs);
-      await new Promise<void>((resolve) => void this.#clock.after(sliceMs, resolve));
+      await sleep(this.#clock, sliceMs);
     }
   }
 

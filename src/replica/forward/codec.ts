@@ -21,6 +21,7 @@ import {
   FieldReader,
   FieldWriter,
   ProglogError,
+  UINT32_MAX,
   withFields,
 } from "../../base/index.ts";
 import type {
@@ -91,7 +92,7 @@ export function encodeForwardRequest(request: ForwardRequest): Uint8Array {
   const room = appends.reduce((sum, append) => sum + forwardedBytes(append), HEAD_BYTES);
   const writer = new FieldWriter(room);
   writer.u64(term);
-  writer.u32(Math.min(timeoutMs, 2 ** 32 - 1));
+  writer.u32(Math.min(timeoutMs, UINT32_MAX));
   writer.u32(appends.length);
   for (const append of appends) writeAppend(writer, append);
   return writer.finishAsView();

@@ -13,15 +13,15 @@ const settled = (): Promise<void> => new Promise((resolve) => void setImmediate(
 class View implements LeaderView {
   decides = false;
   leader: LeaderView["leader"] = ONE;
-  #listener: () => void = () => assert.fail("no listener is registered");
+  readonly listeners = new Set<() => void>();
   onChange(listener: () => void): () => void {
-    this.#listener = listener;
-    return () => undefined;
+    this.listeners.add(listener);
+    return () => void this.listeners.delete(listener);
   }
   become(leader: LeaderView["leader"], decides = false): void {
     this.leader = leader;
     this.decides = decides;
-    this.#listener();
+    for (const listener of this.listeners) listener();
   }
 }
 
@@ -95,7 +95,7 @@ describe("an append during an election", () => {
     assert.equal(attempts.count, 2);
     view.become(undefined, true);
     assert.equal(await answer, 7);
-    assert.equal(clock.timers, 0);
+    assert.deepEqual([clock.timers, view.listeners.size], [0, 1]);
   });
 
   test("is retried at once if the leader changed during the attempt", async () => {

@@ -1,4 +1,4 @@
-import { ProglogError } from "../../base/index.ts";
+import { onAbort, ProglogError } from "../../base/index.ts";
 import type { AppendOptions, Clock, ConfigurationMember } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
@@ -10,7 +10,30 @@ export interface LeaderView {
   onChange(listener: () => void): () => void;
 }
 
-type Moved = (hasMoved: boolean) => void;
+/** Waits until `isSo` is true, now or after a change. Resolves with false after `ms` or an abort. */
+export function changeOrTimeout(
+  view: Pick<LeaderView, "onChange">,
+  isSo: () => boolean,
+  clock: Clock,
+  ms: number,
+  signal?: AbortSignal,
+): Promise<boolean> {
+  if (isSo()) return Promise.resolve(true);
+  if (signal?.aborted === true) return Promise.resolve(false);
+  return new Promise((resolve) => {
+    const end = (hasChanged: boolean): void => {
+      for (const stop of stops) stop();
+      resolve(hasChanged);
+    };
+    const stops = [
+      clock.after(ms, () => end(false)),
+      onAbort(signal, () => end(false)),
+      view.onChange(() => {
+        if (isSo()) end(true);
+      }),
+    ];
+  });
+}
 
 /**
  * Retries appends during an election for a short time, so that clients need not retry. It retries
@@ -21,17 +44,13 @@ export class LeaderWait {
   readonly #view: LeaderView;
   readonly #clock: Clock;
   #changes = 0;
-  readonly #waiting = new Set<Moved>();
+  #waiting = 0;
 
   /** Subscribes to the view for its whole lifetime. */
   constructor(view: LeaderView, clock: Clock) {
     this.#view = view;
     this.#clock = clock;
-    view.onChange(() => {
-      this.#changes += 1;
-      if (!this.#knowsLeader()) return;
-      for (const resolve of [...this.#waiting]) resolve(true);
-    });
+    view.onChange(() => (this.#changes += 1));
   }
 
   /** Increases with each reported change. */
@@ -54,7 +73,11 @@ export class LeaderWait {
     for (;;) {
       if (!isElsewhere(error) || stream !== undefined) throw error;
       const leftMs = endMs - this.#clock.monotonic();
-      if (leftMs <= 0 || !(await this.#moved(seen, leftMs, signal))) throw error;
+      if (leftMs <= 0 || this.#waiting >= limits.proposalsMax) throw error;
+      this.#waiting += 1;
+      const hasMoved = await this.moved(seen, leftMs, signal);
+      this.#waiting -= 1;
+      if (!hasMoved) throw error;
       seen = this.#changes;
       try {
         return await attempt();
@@ -68,27 +91,11 @@ export class LeaderWait {
    * Waits until a leader is known after `changes` has moved from `seen`. Returns false after `ms`
    * or an abort.
    */
-  #moved(seen: number, ms: number, signal: AbortSignal | undefined): Promise<boolean> {
-    if (this.#changes !== seen && this.#knowsLeader()) return Promise.resolve(true);
-    if (signal?.aborted === true || this.#waiting.size >= limits.proposalsMax) {
-      return Promise.resolve(false);
-    }
-    return new Promise((resolve) => {
-      const end: Moved = (hasMoved) => {
-        cancel();
-        signal?.removeEventListener("abort", giveUp);
-        this.#waiting.delete(end);
-        resolve(hasMoved);
-      };
-      const giveUp = (): void => end(false);
-      const cancel = this.#clock.after(ms, giveUp);
-      signal?.addEventListener("abort", giveUp);
-      this.#waiting.add(end);
-    });
-  }
-
-  #knowsLeader(): boolean {
-    return this.#view.decides || this.#view.leader !== undefined;
+  moved(seen: number, ms: number, signal: AbortSignal | undefined): Promise<boolean> {
+    const view = this.#view;
+    const hasMoved = (): boolean =>
+      this.#changes !== seen && (view.decides || view.leader !== undefined);
+    return changeOrTimeout(view, hasMoved, this.#clock, ms, signal);
   }
 }
 

@@ -1,10 +1,4 @@
-import {
-  AssertionError,
-  assert,
-  decodeBatch,
-  ProglogError,
-  spanErrorOf,
-} from "../../base/index.ts";
+import { assert, decodeBatch, problemOf, ProglogError, spanErrorOf } from "../../base/index.ts";
 import type {
   AppendOptions,
   AppendOrigin,
@@ -98,8 +92,7 @@ export class ForwardedAppends {
       span?.end();
       return result;
     } catch (caught) {
-      if (caught instanceof AssertionError) throw caught;
-      const error = ProglogError.from(caught);
+      const error = problemOf(caught);
       span?.end(spanErrorOf(error));
       const { code, notAppended: none } = error;
       const { subject } = append;

@@ -134,7 +134,7 @@ describe("appends on a follower", () => {
     const batch = encodeBatch([{ value: bytes("b") }], { nowMs: 1 });
     const answers = [
       at.append({ value: bytes("a") }, { stamp, expectedOffset: 12, origin }),
-      at.appendBatch(batch, {}),
+      at.appendBatch(batch, { origin }),
     ];
     const producer = at.createProducer("name", undefined, origin);
     await tick();

@@ -1,10 +1,15 @@
 import {
+  abortError,
   AssertionError,
   below,
-  Deque,
   encodeBatch,
+  limitError,
+  onAbort,
+  problemOf,
   ProglogError,
+  reported,
   spanErrorOf,
+  Turns,
 } from "../../base/index.ts";
 import type {
   AppendAnswer,
@@ -20,13 +25,8 @@ import type {
   RecordInput,
   TargetedBatch,
 } from "../../base/index.ts";
-import {
-  abortError,
-  checkBatches,
-  checkConditions,
-  leaderTarget,
-  refuseEarly,
-} from "../appends/checks.ts";
+import { checkBatches, checkConditions, leaderTarget, refuseEarly } from "../appends/checks.ts";
+import { PendingAppends, turnsOfAppend } from "../appends/pending.ts";
 import * as limits from "../limits.ts";
 import type { AppendAllOptions } from "../options.ts";
 import { checkProducerName } from "../producers/codec.ts";
@@ -121,16 +121,15 @@ interface Waiting {
  *   not appended.
  * - All unanswered appends of a stream go to the same leader, in order. Appends for a new leader
  *   are refused until the earlier ones are answered.
- * - The number and size of queued and unanswered appends are limited, as on the leader.
+ * - The number and size of queued and unanswered appends are limited, and subjects take turns, as on the leader.
  */
 export class Forwarder {
   readonly #deps: ForwarderDeps;
   readonly #local: LocalAppends;
-  readonly #queue = new Deque<Waiting>();
+  readonly #queue = new Turns<Waiting>();
   readonly #sessions = new WeakMap<AppendStream, Session>();
   #hasSessions = false;
-  #bytes = 0;
-  #unanswered = 0;
+  readonly #pending = new PendingAppends();
   #calls = 0;
   #nextStream: number;
   #isScheduled = false;
@@ -220,21 +219,16 @@ export class Forwarder {
       return Promise.reject(refuseEarly(caught, options));
     }
     const bytes = forwardedBytes(append);
-    if (this.#unanswered >= limits.proposalsMax || this.#bytes + bytes > limits.proposalsBytesMax) {
-      const full = new ProglogError(
-        "RESOURCE_EXHAUSTED",
-        "too many appends are waiting for the leader; retry later",
+    if (!this.#pending.admits(append.subject, bytes)) {
+      const message = "too many appends are waiting for the leader; retry later";
+      const full = limitError("pending_appends", message);
+      return Promise.reject(
+        refuseEarly(reported(this.#deps.observer, full, append.subject), options),
       );
-      return Promise.reject(refuseEarly(full, options));
     }
     return new Promise((resolve, reject) => {
-      const { signal } = options;
       const session = this.#sessionOf(options);
-      const abandoned = (): void => {
-        if (signal !== undefined) reject(abortError(signal));
-      };
-      signal?.addEventListener("abort", abandoned);
-      const forget = (): void => signal?.removeEventListener("abort", abandoned);
+      const forget = onAbort(options.signal, reject);
       this.#enter({ append, options, session, bytes, local, forget, resolve, reject });
     });
   }
@@ -260,9 +254,8 @@ export class Forwarder {
   }
 
   #enter(waiting: Waiting): void {
-    this.#queue.push(waiting);
-    this.#bytes += waiting.bytes;
-    this.#unanswered += 1;
+    this.#queue.push(waiting.append.subject, waiting);
+    this.#pending.add(waiting.append.subject, 1, waiting.bytes);
     if (waiting.session !== undefined) waiting.session.unanswered += 1;
     this.#pumpSoon();
   }
@@ -313,7 +306,7 @@ export class Forwarder {
     for (let next = this.#queue.peek(); next !== undefined; next = this.#queue.peek()) {
       if (carried.length >= limits.forwardAppendsMax) break;
       if (carried.length > 0 && bytes + next.bytes > limits.forwardCallBytesMax) break;
-      this.#queue.shift();
+      this.#queue.shift(turnsOfAppend(1, next.bytes));
       const refusal = this.#refusalOf(next, leader, term);
       if (refusal !== undefined) {
         this.#refuse(next, refusal);
@@ -384,8 +377,7 @@ export class Forwarder {
 
   /** A request that was not sent becomes `NOT_LEADER`, so that the client tries another server. */
   #failureOf(caught: unknown, leader: ConfigurationMember): ProglogError {
-    if (caught instanceof AssertionError) throw caught;
-    const error = ProglogError.from(caught);
+    const error = problemOf(caught);
     if (error.code !== "UNAVAILABLE") return error;
     if (error.notAppended) {
       const { details } = this.#local.notLeader();
@@ -413,10 +405,9 @@ export class Forwarder {
     waiting.reject(result.error);
   }
 
-  #leave({ session, bytes, forget }: Waiting): void {
+  #leave({ append, session, bytes, forget }: Waiting): void {
     forget();
-    this.#bytes -= bytes;
-    this.#unanswered -= 1;
+    this.#pending.add(append.subject, -1, -bytes);
     if (session !== undefined) session.unanswered -= 1;
   }
 }

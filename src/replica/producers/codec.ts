@@ -1,4 +1,4 @@
-import { getU32, getU64, ProglogError, putU32, putU64 } from "../../base/index.ts";
+import { getU32, getU64, ProglogError, putU32, putU64, rejected } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
 /** A batch in the producer table, kept so that a retry gets the same answer. */
@@ -104,10 +104,8 @@ export function decodeProducerCreated(payload: Uint8Array): ProducerCreated {
 export function checkProducerName(name: string): void {
   const bytes = textEncoder.encode(name);
   if (bytes.length > limits.producerNameBytesMax || textDecoder.decode(bytes) !== name) {
-    throw new ProglogError(
-      "INVALID_ARGUMENT",
+    throw rejected(
       `a producer name must be valid Unicode with at most ${limits.producerNameBytesMax} bytes in UTF-8`,
-      { notAppended: true },
     );
   }
 }

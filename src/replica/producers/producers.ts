@@ -3,6 +3,7 @@ import {
   BATCH_ATTRIBUTES,
   concatBytes,
   getU32,
+  limitError,
   ProglogError,
   putU32,
   readBatchHeader,
@@ -88,6 +89,8 @@ export interface ProducerAhead {
  * - Of transactional producers, it has only the batches. Their stamps have `TRANSACTIONAL_EPOCHS` added.
  */
 export class ProducerTable implements SideState {
+  /** Called when the full table has forgotten a producer. */
+  onDropped: (producer: Producer) => void = () => undefined;
   readonly #producersMax: number;
   readonly #byId = new Map<number, MutableProducer>();
   readonly #idByName = new Map<string, number>();
@@ -439,7 +442,9 @@ export class ProducerTable implements SideState {
   #forgetOne(): void {
     const [longestUnused] = this.#byId.values();
     const first = this.#shares.firstAboveShare() ?? longestUnused;
-    if (first !== undefined) this.#forget(first.id);
+    if (first === undefined) return;
+    this.#forget(first.id);
+    this.onDropped(first);
   }
 
   #insert(created: Omit<MutableProducer, "successorName">): void {
@@ -546,7 +551,7 @@ function otherRecords(stamp: ProducerStamp, expected: number): ProglogError {
 }
 
 function exhausted(message: string): ProglogError {
-  return new ProglogError("RESOURCE_EXHAUSTED", message, { notAppended: true });
+  return limitError("producer_batches", message, { notAppended: true });
 }
 
 function tooManyInFlight(stamp: ProducerStamp): ProducerDecision {

@@ -12,8 +12,10 @@ export const COMPACT_AT_ONCE: TopicSettings = {
 /** Runs rounds on a leader with a real clock, until the first partition of a topic has no own records. */
 export async function compactWhole(replica: Replica, topic: string): Promise<void> {
   const partition = replica.topicTable.named(topic)?.partitions[0] ?? assert.fail("no such topic");
-  for (let looks = 0; partition.ownLowestOffset < partition.stableOffset; looks++) {
-    assert.ok(looks < 200, "a round reaches the end");
+  // The rest after a round grows with its duration, so a slow machine needs more looks.
+  const deadline = AbortSignal.timeout(30_000);
+  while (partition.ownLowestOffset < partition.stableOffset) {
+    assert.ok(!deadline.aborted, "a round reaches the end");
     await sleep(3);
     await replica.compaction.look();
   }

@@ -1,5 +1,5 @@
-import { ProglogError } from "../../base/index.ts";
-import type { ErrorCode, TransactionRefusal } from "../../base/index.ts";
+import { limitError, ProglogError } from "../../base/index.ts";
+import type { ErrorCode, SharedLimit, TransactionRefusal } from "../../base/index.ts";
 
 const CODES: Readonly<Record<TransactionRefusal, ErrorCode>> = {
   "older-servers": "UNAVAILABLE",
@@ -15,6 +15,10 @@ const CODES: Readonly<Record<TransactionRefusal, ErrorCode>> = {
   "no-room": "RESOURCE_EXHAUSTED",
   "old-connection": "CANCELLED",
 };
+
+export function noRoom(limit: SharedLimit, message: string): ProglogError {
+  return limitError(limit, message, { details: { reason: "no-room" }, notAppended: true });
+}
 
 export function refusal(
   reason: TransactionRefusal,

@@ -20,14 +20,15 @@ export type RoomForId =
   | { readonly kind: "full" };
 
 /**
- * A full table drops the longest unused idle ids of the subject that has most. `replaced` is the
- * present row of the id, whose owner changes.
+ * A full table drops idle ids of the subject that has most: first those without a connected client, and
+ * the longest unused of them. `replaced` is the present row of the id, whose owner changes.
  */
 export function roomForId(
   table: TransactionTable,
   { transactionalId, owner }: Pick<TransactionRow, "transactionalId" | "owner">,
   replaced: TransactionRow | undefined,
   capacity: TransactionCapacity,
+  isConnected: (row: TransactionRow) => boolean,
 ): RoomForId {
   const addedBytes =
     transactionRowBytes(transactionalId, owner) - (replaced ? sizeOf(replaced) : 0);
@@ -41,8 +42,8 @@ export function roomForId(
   const loser =
     shares.of(largest) > shares.of(owner) + added || shares.of(owner) === 0 ? largest : owner;
   let open: TransactionRow | undefined;
-  for (const row of table.all) {
-    if (row.owner !== loser || row === replaced) continue;
+  for (const row of unconnectedFirst(table, loser, isConnected)) {
+    if (row === replaced) continue;
     if (row.open !== undefined) {
       open ??= row;
       continue;
@@ -55,6 +56,20 @@ export function roomForId(
   // Otherwise a subject could keep all others out, by an open transaction for each of its ids.
   const isAboveShare = shares.of(loser) > shares.of(owner) + added;
   return open !== undefined && isAboveShare ? { kind: "abort", row: open } : { kind: "full" };
+}
+
+function* unconnectedFirst(
+  table: TransactionTable,
+  owner: string,
+  isConnected: (row: TransactionRow) => boolean,
+): Generator<TransactionRow, void> {
+  const connected: TransactionRow[] = [];
+  for (const row of table.all) {
+    if (row.owner !== owner) continue;
+    if (isConnected(row)) connected.push(row);
+    else yield row;
+  }
+  yield* connected;
 }
 
 function sizeOf({ transactionalId, owner }: TransactionRow): number {

@@ -8,7 +8,7 @@ import type { TransactionCapacity } from "./room.ts";
 import { TransactionRules } from "./rules.ts";
 import type { TransactionRequest } from "./rules.ts";
 
-const NO_ROOM = { details: { reason: "no-room" } };
+const noRoom = (limit: string) => ({ details: { limit, reason: "no-room" } });
 
 /** Rules with a small table. The subject of an id is its first letter. */
 function leaderWith(capacity: Partial<TransactionCapacity>) {
@@ -54,6 +54,36 @@ test("a full table drops the longest unused idle id of the subject with the most
   assert.equal(ids(), "a1 a2 a5 b2 b3");
 });
 
+test("a full table drops the ids of connected clients last", () => {
+  const { ask, init, open, of, ids } = leaderWith({ transactionalIdsMax: 4 });
+  const [quiet, gone, moved] = [
+    { isConnected: true },
+    { isConnected: true },
+    { isConnected: true },
+  ];
+  ask({ kind: "init", request: { transactionalId: "a1", timeoutMs: 1, client: quiet } });
+  ask({ kind: "init", request: { transactionalId: "a2", timeoutMs: 1, client: gone } });
+  init("a3");
+  open("a3");
+  // After a change of the leader, the producer does not initialize again.
+  ask({ kind: "end", request: { ...of("a3"), client: moved, commit: true, raisesEpoch: false } });
+  init("a4", "a5", "a6");
+  assert.equal(ids(), "a1 a2 a3 a6");
+  gone.isConnected = false;
+  init("a7");
+  assert.equal(ids(), "a1 a3 a6 a7");
+});
+
+test("of the ids of one connection, only the latest counts as connected", () => {
+  const { ask, ids } = leaderWith({ transactionalIdsMax: 3 });
+  const [quiet, busy] = [{ isConnected: true }, { isConnected: true }];
+  for (const transactionalId of ["a0", "a1", "a2", "a3", "a4"]) {
+    const client = transactionalId === "a0" ? quiet : busy;
+    ask({ kind: "init", request: { transactionalId, timeoutMs: 1, client } });
+  }
+  assert.equal(ids(), "a0 a3 a4");
+});
+
 test("a long id makes room by dropping several short ones", () => {
   const { init, ids } = leaderWith({ transactionalIdsBytesMax: 140 });
   const long = "b".repeat(20);
@@ -65,7 +95,7 @@ test("a subject cannot keep others out by an open transaction for each id", () =
   const { init, open, ids } = leaderWith({ transactionalIdsMax: 3 });
   init("a1", "a2", "a3");
   for (const id of ["a1", "a2", "a3"]) open(id);
-  assert.throws(() => init("a4"), NO_ROOM);
+  assert.throws(() => init("a4"), noRoom("transactional_ids"));
   init("b1");
   assert.equal(ids(), "a2 a3 b1");
 });
@@ -74,7 +104,7 @@ test("open transactions leave room for other subjects, and an end frees it", () 
   const { init, open, ask, of } = leaderWith({ openTransactionsBytesMax: 8_000 });
   init("a1", "a2", "b1");
   open("a1", 6_900);
-  assert.throws(() => open("a2", 100), NO_ROOM);
+  assert.throws(() => open("a2", 100), noRoom("open_transactions"));
   open("b1", 800);
   ask({ kind: "end", request: { ...of("a1"), commit: false, raisesEpoch: false } });
   open("a2", 100);

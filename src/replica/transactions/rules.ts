@@ -36,9 +36,10 @@ import type {
 } from "../../log/index.ts";
 import * as limits from "../limits.ts";
 import { ownerOf } from "../producers/codec.ts";
+import { ConnectedIds } from "./clients.ts";
 import { ConnectionOrder } from "./connection-order.ts";
 import type { RequestPath } from "./connection-order.ts";
-import { refusal } from "./errors.ts";
+import { noRoom, refusal } from "./errors.ts";
 import { OpenRoom, roomForId } from "./room.ts";
 import type { TransactionCapacity } from "./room.ts";
 
@@ -81,7 +82,10 @@ export interface TransactionalBatch {
   readonly isAhead: boolean;
 }
 
-type ProducerRequest = Pick<AddToTransaction, "transactionalId" | "producer" | "connection">;
+type ProducerRequest = Pick<
+  AddToTransaction,
+  "transactionalId" | "producer" | "connection" | "client"
+>;
 
 /**
  * Decides the requests and batches of transactions on the leader. It has no clock and no I/O.
@@ -92,15 +96,19 @@ type ProducerRequest = Pick<AddToTransaction, "transactionalId" | "producer" | "
  * - Methods throw a `ProglogError` with `notAppended` to refuse.
  */
 export class TransactionRules {
+  /** Called for each id that a step drops, because the table is full. */
+  onDropped: (row: TransactionRow) => void = () => undefined;
   readonly #log: { readonly topics: TopicTable };
   readonly #capacity: TransactionCapacity;
   readonly #room: OpenRoom;
   readonly #order = new ConnectionOrder();
+  readonly #connected: ConnectedIds;
   #opening: TransactionRow[] = [];
 
   constructor(log: { readonly topics: TopicTable }, capacity: TransactionCapacity = limits) {
     this.#log = log;
     this.#capacity = capacity;
+    this.#connected = new ConnectedIds(capacity.transactionalIdsMax);
     this.#room = new OpenRoom(capacity);
   }
 
@@ -185,17 +193,27 @@ export class TransactionRules {
     if (row?.open !== undefined) {
       return { kind: "prepare", payload: this.#fence(row, previous, at).payload };
     }
-    const room = roomForId(this.#table, { transactionalId, owner }, row, this.#capacity);
+    const isConnected = (other: TransactionRow): boolean =>
+      this.#connected.has(other.transactionalId);
+    const room = roomForId(
+      this.#table,
+      { transactionalId, owner },
+      row,
+      this.#capacity,
+      isConnected,
+    );
     if (room.kind === "abort") {
       return { kind: "prepare", payload: this.#fence(room.row, room.row.producer, at).payload };
     }
     if (room.kind === "full") {
       const message =
         "the cluster has no room for another transactional id of this client, and its others have open transactions; retry later, or use fewer ids";
-      throw refusal("no-room", message);
+      throw noRoom("transactional_ids", message);
     }
     const producer = row ? successorOf(row.producer) : { id: NEW_PRODUCER_ID, epoch: 0 };
     const { producerIds: dropped } = room;
+    for (const id of dropped) this.onDropped(this.#table.ofProducer(id) as TransactionRow);
+    this.#connected.note(transactionalId, request.client);
     const payload = encodeTransaction({
       kind: "init",
       producer,
@@ -304,7 +322,7 @@ export class TransactionRules {
 
   /** The row, if the request is of its present producer. */
   #current(
-    { transactionalId, producer, connection }: ProducerRequest,
+    { transactionalId, producer, connection, client }: ProducerRequest,
     subject: string | undefined,
     path: RequestPath,
   ): TransactionRow {
@@ -321,6 +339,7 @@ export class TransactionRules {
     if (!this.#order.admits(row, path, connection)) {
       throw refusal("old-connection", `the producer of ${nameOf(row)} has a newer connection`);
     }
+    this.#connected.note(transactionalId, client);
     return row;
   }
 
@@ -347,7 +366,7 @@ export class TransactionRules {
     if (this.#room.fits(this.#table, owner, needed)) return;
     const message =
       "the open transactions of this client have used up their share of partitions and offsets; retry when some have ended";
-    throw refusal("no-room", message);
+    throw noRoom("open_transactions", message);
   }
 }
 

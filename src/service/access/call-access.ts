@@ -2,10 +2,11 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import {
   assert,
   DEFAULT_TOPIC,
+  isDerivedName,
   isInternalName,
   ProglogError,
-  withoutHint,
   withFields,
+  withoutHint,
 } from "../../base/index.ts";
 import type { TopicLookup } from "../../base/index.ts";
 import * as limits from "../limits.ts";
@@ -25,8 +26,8 @@ export interface Caller {
   refusalEverywhere(actions: readonly Action[], topic: string): ProglogError | undefined;
   /** Whether a line for this topic allows one, or a line for all topics where no line can deny. */
   isAllowedByName(actions: readonly Action[], topic: string): boolean;
-  /** Whether a line denies one for this topic in particular. */
-  isDeniedFor(actions: readonly Action[], topic: string): boolean;
+  /** Whether a line denies one for this topic in particular, or for it as the source of `derived`. */
+  isDeniedFor(actions: readonly Action[], topic: string, derived?: string): boolean;
 }
 
 /** What decides about the permission for a consumer group. */
@@ -57,11 +58,22 @@ export interface AccessContext {
   hidden: HiddenTopics;
   /** Undefined until the log is open. */
   topics: TopicLookup | undefined;
+  /** See `sourcesOf` of `base`. Open calls are checked again if the topic gets its first source. */
+  sourcesOf(topic: string): readonly string[];
   report(decision: Decision): void;
 }
 
 /** In the log, for a caller that may use no topic. */
 const ANY_TOPIC = "*";
+
+/** A caller remembers its decisions by the list. */
+const ALONE: Readonly<Record<Action, readonly Action[]>> = {
+  produce: ["produce"],
+  consume: ["consume"],
+  monitor: ["monitor"],
+  administer: ["administer"],
+  backup: ["backup"],
+};
 
 const UNKNOWN_CALLER: Caller = {
   subject: "",
@@ -235,20 +247,43 @@ export class CallAccess {
     if (permission === undefined) return undefinedMethod();
     const { scope, actions, operators } = permission;
     if (scope === "none") return undefined;
-    const error = caller.refusal(actions, scope === "cluster" ? DEFAULT_TOPIC : topic);
+    const error = this.#refusalOfActions(actions, scope === "cluster" ? DEFAULT_TOPIC : topic);
     const isInternal = isInternalName(topic, this.#context.topics);
     // Deleting such a topic deletes all groups.
     if (isInternal && permission === OPERATIONS.administerTopic) {
       return caller.refusal(actions, DEFAULT_TOPIC);
     }
     if (error === undefined) {
-      return isInternal && permission === OPERATIONS.consume
-        ? this.#refusalOfAllGroups(topic)
-        : undefined;
+      if (permission !== OPERATIONS.consume) return undefined;
+      const original = isDerivedName(topic) ? this.#context.sourcesOf(topic).at(-1) : topic;
+      const hasAllGroups = isInternalName(original ?? topic, this.#context.topics);
+      return hasAllGroups ? this.#refusalOfAllGroups(topic) : undefined;
     }
     if (scope === "group") return this.#has(operators) ? undefined : error;
     const isOperator = this.#has(operators) || this.#has(operators, topic);
-    return isOperator && !caller.isDeniedFor(actions, topic) ? undefined : error;
+    if (!isOperator || caller.isDeniedFor(actions, topic)) return error;
+    return this.#isSourceDenied(actions, topic) ? error : undefined;
+  }
+
+  /** A line that denies an action for a topic denies it for the server's copies of its records too. */
+  #refusalOfActions(actions: readonly Action[], topic: string): ProglogError | undefined {
+    const { caller } = this;
+    const error = caller.refusal(actions, topic);
+    if (error !== undefined || !this.#isSourceDenied(actions, topic)) return error;
+    const isLeft = (action: Action): boolean =>
+      caller.refusal(ALONE[action], topic) === undefined &&
+      !this.#isSourceDenied(ALONE[action], topic);
+    if (actions.some(isLeft)) return undefined;
+    return denied(
+      `${caller.subject} not permitted to ${actions.join(" or ")} to ${topic}: a line denies the topic whose dead letters it has`,
+    );
+  }
+
+  #isSourceDenied(actions: readonly Action[], topic: string): boolean {
+    if (!isDerivedName(topic)) return false;
+    return this.#context
+      .sourcesOf(topic)
+      .some((source) => this.caller.isDeniedFor(actions, source, topic));
   }
 
   /** The records of an internal topic are about all groups, so a pattern that happens to match is not enough. */
@@ -290,7 +325,7 @@ export class CallAccess {
   }
 
   #has(actions: readonly Action[], topic: string = DEFAULT_TOPIC): boolean {
-    return actions.length > 0 && this.caller.refusal(actions, topic) === undefined;
+    return actions.length > 0 && this.#refusalOfActions(actions, topic) === undefined;
   }
 
   /** Without an error, the call is allowed. */

@@ -1,10 +1,12 @@
 import type { Duplex } from "node:stream";
-import { PendingMap, ProglogError, silentObserver } from "../../base/index.ts";
+import { PendingMap, ProglogError, silentObserver, sourcesOf } from "../../base/index.ts";
 import type { Observer, TopicLookup } from "../../base/index.ts";
 import * as limits from "../limits.ts";
+import type { Topics } from "../topics.ts";
 import { CallAccess } from "./call-access.ts";
 import type { AccessContext, Caller, Decision } from "./call-access.ts";
 import { HiddenTopics } from "./hidden-topics.ts";
+import { OPERATIONS } from "./permissions.ts";
 import type { Permission } from "./permissions.ts";
 
 /** Maps connections to callers. Implemented by `auth`, connected by the agent. */
@@ -15,6 +17,8 @@ export interface Authorizer {
   /** Calls back when permissions may have changed. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void;
 }
+
+type GateTopics = TopicLookup & Partial<Pick<Topics, "partition">>;
 
 export interface GateOptions {
   readonly authorizer: Authorizer;
@@ -33,6 +37,9 @@ export class Gate {
   readonly #context: AccessContext;
   /** Open calls, with the function that ends each. */
   readonly #open = new PendingMap<{ access: CallAccess; revoke: (error: ProglogError) => void }>();
+  /** The topics whose names may be shortened ones, so that only their settings may show their source. */
+  readonly #watched = new Set<string>();
+  #topics: GateTopics | undefined;
   #lastId = 0;
 
   constructor(options: GateOptions) {
@@ -43,14 +50,20 @@ export class Gate {
       consumers: new WeakMap(),
       hidden: new HiddenTopics(),
       topics: undefined,
+      sourcesOf: (topic) => this.#sourcesOf(topic),
       report: (decision) => this.#report(decision),
     };
     this.#authorizer.onChange(() => this.#recheckAll());
   }
 
-  /** Lets the gate tell an internal topic from a user's topic with its name. Before, both are internal. */
-  useTopics(topics: TopicLookup): void {
-    this.#context.topics = topics;
+  /** Lets the gate tell an internal or a derived topic from a user's topic. Before, the name decides. */
+  useTopics(topics: GateTopics): void {
+    this.#context.topics = this.#topics = topics;
+  }
+
+  /** Whether the lines for the topic itself let a subject produce. For what the server writes in its name. */
+  mayProduce(subject: string, topic: string): boolean {
+    return this.callerAt(subject, "").refusal(OPERATIONS.produce.actions, topic) === undefined;
   }
 
   callerOf(socket: Duplex): Caller {
@@ -75,6 +88,25 @@ export class Gate {
     const id = ++this.#lastId;
     this.#open.set(id, { access, revoke });
     return () => void this.#open.take(id);
+  }
+
+  #sourcesOf(topic: string): readonly string[] {
+    const topics = this.#topics;
+    const sources = sourcesOf(topic, topics);
+    if (topic.length < limits.topicNameCharsMax || this.#watched.has(topic)) return sources;
+    const log = topics?.partition?.({ topic, partition: 0 });
+    if (log === undefined) return sources;
+    this.#watched.add(topic);
+    const settings = topics?.named(topic)?.settings;
+    // It gets its source by an entry before its first copy, and this listens before any reader does.
+    const unsubscribe = log.onCommit(() => {
+      const isSame = topics?.partition?.(log) === log;
+      if (isSame && topics.named(topic)?.settings === settings) return;
+      unsubscribe();
+      this.#watched.delete(topic);
+      this.#recheckAll();
+    });
+    return sources;
   }
 
   #recheckAll(): void {

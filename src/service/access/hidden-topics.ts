@@ -1,3 +1,4 @@
+import { isDerivedName } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
 /** Topics in the order of their names. */
@@ -28,14 +29,14 @@ export class HiddenTopics {
   }
 }
 
-/** Decisions depend only on names, so they stay valid when topics are created or deleted. */
+/** Decisions depend only on names, so they outlast the topics. Those about derived topics do not. */
 function carriedOver(known: Marked | undefined, topics: SortedTopics): Uint8Array {
   const marks = new Uint8Array(topics.length);
   if (known === undefined) return marks;
   for (let from = 0, to = 0; from < known.topics.length && to < topics.length;) {
     const before = known.topics[from]?.name as string;
     const now = topics[to]?.name as string;
-    if (before === now) marks[to++] = known.marks[from++] as number;
+    if (before === now && !isDerivedName(now)) marks[to++] = known.marks[from++] as number;
     else if (before < now) from += 1;
     else to += 1;
   }

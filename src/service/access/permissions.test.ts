@@ -46,7 +46,7 @@ describe("permissions", () => {
     const open = [...ROUTES.keys()].filter(
       (path) => permissionOfRoute("GET", path)?.scope === "none",
     );
-    assert.deepEqual(open, ["/v1/permissions", "/healthz", "/readyz"]);
+    assert.deepEqual(open, ["/healthz", "/readyz", "/v1/permissions"]);
     assert.equal(permissionOfMethod("/grpc.health.v1.Health/Check")?.scope, "none");
   });
 });

@@ -1,9 +1,11 @@
 /**
  * The permission that each operation requires, and the operation of each method, route and request. All
- * ports use these tables, and `Gate` applies them. No other code decides this.
+ * ports use these tables, and `Gate` applies them. The methods of operators name their
+ * operation in their rows (`methods/table.ts`). No other code decides this.
  */
 import { BACKUP_METHODS, CLUSTER_METHODS, LOG_METHODS } from "../../api/index.ts";
-import type { ControlMethodName, LogMethodName } from "../../api/index.ts";
+import type { LogMethodName } from "../../api/index.ts";
+import { METHOD_NAMES, METHODS } from "../../methods/index.ts";
 
 export type Action = "produce" | "consume" | "monitor" | "administer" | "backup";
 
@@ -84,28 +86,6 @@ const LOG: Readonly<Record<LogMethodName, Operation>> = {
   GetServers: "list",
 };
 
-const CLUSTER: Readonly<Record<ControlMethodName, Operation>> = {
-  GetStatus: "administerCluster",
-  TransferLeadership: "administerCluster",
-  AddMember: "administerCluster",
-  RemoveMember: "administerCluster",
-  CreateTopic: "administerTopic",
-  SetTopic: "administerTopic",
-  DeleteTopic: "administerTopic",
-  SetRetention: "administerTopic",
-  DeleteBefore: "administerTopic",
-  EraseRecords: "administerTopic",
-  ListGroups: "describeGroup",
-  ListReaders: "describeGroup",
-  DescribeGroup: "describeGroup",
-  ResetGroup: "changeGroup",
-  DeleteGroup: "changeGroup",
-  RedriveGroup: "changeGroup",
-  SkipRecord: "changeGroup",
-  ListTransactions: "monitor",
-  AbortTransaction: "administerCluster",
-};
-
 /** Services whose methods are all the same operation. */
 const SERVICES: readonly (readonly [prefix: string, operation: Operation])[] = [
   ["/grpc.health.v1.Health/", "connect"],
@@ -123,27 +103,15 @@ const ROUTES: Readonly<Record<string, Operation>> = {
   "POST /v1/work": "consume",
   "GET /v1/offsets": "describeTopic",
   "GET /v1/servers": "list",
-  "GET /v1/status": "monitor",
-  "GET /v1/permissions": "connect",
   "GET /v1/topics": "list",
-  "GET /v1/topics/totals": "list",
-  "GET /v1/topics/readers": "describeGroup",
-  "POST /v1/topics": "administerTopic",
   "GET /v1/topics/describe": "describeTopic",
-  "POST /v1/topics/change": "administerTopic",
-  "POST /v1/topics/delete": "administerTopic",
   "GET /openapi.json": "list",
-  "GET /v1/groups": "describeGroup",
-  "GET /v1/groups/describe": "describeGroup",
-  "POST /v1/groups/reset": "changeGroup",
-  "POST /v1/groups/delete": "changeGroup",
-  "POST /v1/groups/redrive": "changeGroup",
-  "POST /v1/groups/skip": "changeGroup",
-  "GET /v1/transactions": "monitor",
-  "POST /v1/transactions/abort": "administerCluster",
   "GET /metrics": "monitor",
   "GET /healthz": "connect",
   "GET /readyz": "connect",
+  ...Object.fromEntries(
+    Object.values(METHODS).flatMap(({ http, permission }) => (http ? [[http, permission]] : [])),
+  ),
 };
 
 /** The APIs of the Kafka protocol that this server answers. */
@@ -238,13 +206,11 @@ const KAFKA: Readonly<Record<KafkaApiName, Operation>> = {
   DeleteGroups: "changeGroup",
 };
 
-const METHODS: ReadonlyMap<string, Operation> = new Map([
+const GRPC: ReadonlyMap<string, Operation> = new Map([
   ...Object.entries(LOG).map(
     ([name, operation]) => [LOG_METHODS[name as LogMethodName].path, operation] as const,
   ),
-  ...Object.entries(CLUSTER).map(
-    ([name, operation]) => [CLUSTER_METHODS[name as ControlMethodName].path, operation] as const,
-  ),
+  ...METHOD_NAMES.map((name) => [CLUSTER_METHODS[name].path, METHODS[name].permission] as const),
   [BACKUP_METHODS.Backup.path, "backup"],
 ]);
 
@@ -257,7 +223,7 @@ export function permissionOfKafka(api: KafkaApiName): Permission {
  * denied.
  */
 export function permissionOfMethod(path: string): Permission | undefined {
-  const operation = METHODS.get(path) ?? SERVICES.find(([prefix]) => path.startsWith(prefix))?.[1];
+  const operation = GRPC.get(path) ?? SERVICES.find(([prefix]) => path.startsWith(prefix))?.[1];
   return operation && OPERATIONS[operation];
 }
 

@@ -1,4 +1,5 @@
 import * as limits from "../limits.ts";
+import { onAbort } from "../../base/index.ts";
 import { Linked, LinkedList } from "../linked-list.ts";
 import type { Account } from "./meter.ts";
 
@@ -78,14 +79,13 @@ export class AnswerRoom {
     return new Promise((resolve, reject) => {
       signal.throwIfAborted();
       const waiter = this.wait(() => {
-        signal.removeEventListener("abort", leave);
+        release();
         resolve();
       });
-      const leave = (): void => {
+      const release = onAbort(signal, () => {
         waiter.unlink();
         reject(signal.reason as Error);
-      };
-      signal.addEventListener("abort", leave);
+      });
     });
   }
 

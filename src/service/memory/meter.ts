@@ -1,5 +1,6 @@
 import { totalmem } from "node:os";
 import { getHeapStatistics } from "node:v8";
+import { Quota, Shares } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
 /** The reason for closing a connection, as it is logged. */
@@ -22,7 +23,7 @@ export interface MeterOptions {
  * - The initial cost of a call, for its objects and headers. It is known before the call is
  *   processed. Beyond the limit new calls are rejected, and running calls continue.
  * - The growth of calls: requests, and answers that are not sent. This cannot be rejected. Beyond
- *   the limit the connections with the largest growth are closed.
+ *   the limit the connections with the largest growth are closed, of the subject that holds most.
  *
  * Connections that do not read are closed before slow ones: among the connections that hold at
  * least half as much as the largest, the first to be closed is the one whose last answer was sent
@@ -32,8 +33,8 @@ export class Meter {
   readonly bytesMax: number;
   readonly callsBytesMax: number;
   #bytes = 0;
-  #calls = 0;
-  #callsBytes = 0;
+  readonly #calls = new Quota(limits.callsMax, limits.clientShareOfFree);
+  readonly #callsBytes: Quota;
   readonly #accounts = new Set<Account>();
   /** The number of changes so far. `Account.movedAt` uses it as a logical clock. */
   #changes = 0;
@@ -42,6 +43,7 @@ export class Meter {
     const { memory, heap } = processMemory();
     this.bytesMax = bytesMax ?? growthBytesMax(memory, heap);
     this.callsBytesMax = callsBytesMax ?? limits.callsHeapShare * heap;
+    this.#callsBytes = new Quota(this.callsBytesMax, limits.clientShareOfFree);
   }
 
   /**
@@ -49,6 +51,12 @@ export class Meter {
    */
   get free(): number {
     return this.bytesMax - this.#bytes;
+  }
+
+  /** The room that a large batch needs, because its size is not known before it is decompressed. */
+  get largeBatchBytes(): number {
+    const shareBytes = Math.floor(limits.largeBatchMeterShare * this.bytesMax);
+    return Math.min(limits.readableBatchBytesMax, shareBytes);
   }
 
   get changes(): number {
@@ -59,10 +67,21 @@ export class Meter {
    * Opens the account of a connection. `onCut` must close the connection; the account is already
    * closed then.
    */
-  open(onCut: (reason: string) => void): Account {
-    const account = new Account(this, () => onCut(REASON));
+  open(onCut: (reason: string) => void, subject = ""): Account {
+    const account = new Account(this, () => onCut(REASON), subject);
     this.#accounts.add(account);
     return account;
+  }
+
+  /** Counts memory for short work, which cannot give it back before its end. */
+  async during<T>(bytes: number, work: () => Promise<T>): Promise<T> {
+    const account = this.open(() => undefined);
+    try {
+      account.hold(bytes);
+      return await work();
+    } finally {
+      account.close();
+    }
   }
 
   /** Removes the account of a closed connection. */
@@ -73,20 +92,21 @@ export class Meter {
   /**
    * Whether a connection whose calls cost `callsBytes` may start another call. The last part of the
    * memory is reserved for connections with few calls, and each gets only a share of what is left
-   * of it. So one connection with very many calls cannot block the others.
+   * of it. So one connection with very many calls cannot block the others. A subject can have many
+   * connections, so it has a share too.
    */
-  hasRoomFor(bytes: number, callsBytes: number): boolean {
-    if (this.#calls >= limits.callsMax) return false;
-    const free = this.callsBytesMax - this.#callsBytes - bytes;
+  hasRoomFor(bytes: number, callsBytes: number, subject = ""): boolean {
+    if (!this.#calls.admits(subject, 1) || !this.#callsBytes.admits(subject, bytes)) return false;
+    const free = this.callsBytesMax - this.#callsBytes.total - bytes;
     return (
       free >= RESERVED_SHARE * this.callsBytesMax || callsBytes + bytes <= RESERVED_SHARE * free
     );
   }
 
   /** For accounts: changes the number of running calls and their initial cost. */
-  changeCalls(calls: number, bytes: number): void {
-    this.#calls += calls;
-    this.#callsBytes += bytes;
+  changeCalls(subject: string, calls: number, bytes: number): void {
+    this.#calls.add(subject, calls);
+    this.#callsBytes.add(subject, bytes);
   }
 
   /** For accounts: changes the growth of calls, in bytes. */
@@ -99,9 +119,13 @@ export class Meter {
   #makeRoom(): void {
     const goal = GOAL_SHARE * this.bytesMax;
     while (this.#bytes > goal && this.#accounts.size > 0) {
-      let most = 0;
-      for (const { held } of this.#accounts) most = Math.max(most, held);
-      const largest = [...this.#accounts].filter(({ held }) => 2 * held >= most);
+      const shares = new Shares();
+      for (const { subject, held } of this.#accounts) shares.add(subject, held);
+      const { largest: loser } = shares;
+      if (loser === undefined) return;
+      const own = [...this.#accounts].filter(({ subject }) => subject === loser);
+      const most = own.reduce((max, { held }) => Math.max(max, held), 0);
+      const largest = own.filter(({ held }) => 2 * held >= most);
       largest.sort((one, other) => one.movedAt - other.movedAt);
       for (const account of largest) {
         if (this.#bytes <= goal) break;
@@ -114,6 +138,8 @@ export class Meter {
 /** The memory held for one connection. Nothing is counted after `close`. */
 export class Account {
   readonly meter: Meter;
+  /** Empty for the server itself, and for clients without a name. It may change while no call is counted. */
+  subject: string;
   readonly #onCut: () => void;
   #calls = 0;
   #callsBytes = 0;
@@ -125,7 +151,8 @@ export class Account {
   /** Called when answers were sent, which may have freed memory for others. */
   onSent: (() => void) | undefined;
 
-  constructor(meter: Meter, onCut: () => void) {
+  constructor(meter: Meter, onCut: () => void, subject: string) {
+    this.subject = subject;
     this.meter = meter;
     this.#onCut = onCut;
     this.movedAt = meter.changes;
@@ -150,10 +177,11 @@ export class Account {
    * is no memory for it.
    */
   begin(bytes: number): boolean {
-    if (this.#isClosed || !this.meter.hasRoomFor(bytes, this.#callsBytes)) return false;
+    if (this.#isClosed || !this.meter.hasRoomFor(bytes, this.#callsBytes, this.subject))
+      return false;
     this.#calls += 1;
     this.#callsBytes += bytes;
-    this.meter.changeCalls(1, bytes);
+    this.meter.changeCalls(this.subject, 1, bytes);
     return true;
   }
 
@@ -162,7 +190,7 @@ export class Account {
     if (this.#isClosed) return;
     this.#calls -= 1;
     this.#callsBytes -= bytes;
-    this.meter.changeCalls(-1, -bytes);
+    this.meter.changeCalls(this.subject, -1, -bytes);
   }
 
   /** Changes the held memory. */
@@ -186,7 +214,7 @@ export class Account {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.meter.forget(this);
-    this.meter.changeCalls(-this.#calls, -this.#callsBytes);
+    this.meter.changeCalls(this.subject, -this.#calls, -this.#callsBytes);
     this.meter.change(-this.#held);
   }
 

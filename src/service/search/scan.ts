@@ -22,13 +22,14 @@ import { withLargeBatch } from "../tails/large-read.ts";
 import { inPartition } from "../whole-topic.ts";
 import { copyRecord } from "./found-record.ts";
 import type { SizedRecord } from "./found-record.ts";
-import type { Lane } from "./lane.ts";
+import type { SearchRange } from "./range.ts";
 import { fitsAnswer, Ranking } from "./ranking.ts";
 import { TextFinder } from "./text-finder.ts";
 
 export interface ScanHost {
   readonly clock: Clock;
   readonly large: LargeBatches;
+  readonly subject: string;
   readonly signal: AbortSignal;
   readonly holding: Pick<Holding, "hold"> | undefined;
 }
@@ -37,14 +38,14 @@ export interface ScanHost {
 const RECORD_WORK_BYTES = 64;
 
 /**
- * The work for one page of a search. It always continues in the lane whose next record comes first by
- * its time, until no lane can improve the answer. So it merges any number of partitions, and holds only
+ * The work for one page of a search. It always continues in the range whose next record comes first by
+ * its time, until no range can improve the answer. So it merges any number of partitions, and holds only
  * one read and the answer in memory.
  */
 export class Scan {
   readonly #host: ScanHost;
   readonly #query: SearchQuery;
-  readonly #lanes: readonly Lane[];
+  readonly #ranges: readonly SearchRange[];
   readonly #finder: TextFinder | undefined;
   readonly #countMax: number;
   readonly #ranking: Ranking;
@@ -54,15 +55,15 @@ export class Scan {
   /** Limits apply only after some progress, so that every search comes to its end. */
   #hasAdvanced = false;
 
-  constructor(host: ScanHost, query: SearchQuery, lanes: readonly Lane[]) {
+  constructor(host: ScanHost, query: SearchQuery, ranges: readonly SearchRange[]) {
     this.#host = host;
     this.#query = query;
-    this.#lanes = lanes;
+    this.#ranges = ranges;
     this.#finder = query.text === "" ? undefined : new TextFinder(query);
     this.#countMax = Math.min(query.limit, limits.searchRecordsMax);
-    const first = lanes[0]?.log.partition ?? 0;
+    const first = ranges[0]?.log.partition ?? 0;
     this.#ranking = new Ranking(this.#countMax, ({ partition, offset }) => {
-      lanes[partition - first]?.closeAt(offset);
+      ranges[partition - first]?.closeAt(offset);
     });
     const nowMs = host.clock.monotonic();
     this.#endsAtMs = nowMs + limits.searchPageMs;
@@ -73,30 +74,30 @@ export class Scan {
     return this.#ranking.records;
   }
 
-  /** Returns the limit at which it has ended, if the lanes have records left. */
+  /** Returns the limit at which it has ended, if the ranges have records left. */
   async run(): Promise<SearchLimit> {
-    for (let lane = this.#nextLane(); lane !== undefined; lane = this.#nextLane()) {
+    for (let range = this.#nextRange(); range !== undefined; range = this.#nextRange()) {
       const limit = this.#reachedLimit();
       if (limit !== undefined) return limit;
       try {
-        await this.#step(lane);
+        await this.#step(range);
       } catch (caught) {
         if (!(caught instanceof ProglogError)) throw caught;
-        if (caught.code === "OFFSET_OUT_OF_RANGE" && lane.skipDeleted()) continue;
+        if (caught.code === "OFFSET_OUT_OF_RANGE" && range.skipDeleted()) continue;
         // The records before a batch that cannot be read are not lost: the next page has the error.
         if (this.records.length > 0 && !this.#host.signal.aborted) return "answer";
-        throw inPartition(storedBatchError(caught) as ProglogError, lane.log.partition);
+        throw inPartition(storedBatchError(caught) as ProglogError, range.log.partition);
       }
     }
     return "answer";
   }
 
-  #nextLane(): Lane | undefined {
-    let best: Lane | undefined;
-    for (const lane of this.#lanes) {
-      if (!lane.isOpen || lane.rank >= (best?.rank ?? Infinity)) continue;
-      if (lane.rank === -Infinity) return lane;
-      best = lane;
+  #nextRange(): SearchRange | undefined {
+    let best: SearchRange | undefined;
+    for (const range of this.#ranges) {
+      if (!range.isOpen || range.rank >= (best?.rank ?? Infinity)) continue;
+      if (range.rank === -Infinity) return range;
+      best = range;
     }
     return best !== undefined && this.#ranking.wants(best.rank) ? best : undefined;
   }
@@ -121,53 +122,60 @@ export class Scan {
     return this.#query.newestFirst ? -timestampMs : timestampMs;
   }
 
-  async #step(lane: Lane): Promise<void> {
+  async #step(range: SearchRange): Promise<void> {
     await this.#pause();
-    const size = lane.to - lane.from;
-    const { batches, boundary, bytes } = await lane.read(this.#host.signal);
+    const size = range.to - range.from;
+    const { batches, boundary, bytes } = await range.read(this.#host.signal);
     this.#spentBytes += bytes;
     for (const batch of batches) {
       const { baseTimestamp, maxTimestamp, recordCount } = readBatchHeader(batch);
       if (recordCount === 0) continue;
       // If the header is wrong, the records only come on a later page.
       const bestRank = this.#rankOf(this.#query.newestFirst ? maxTimestamp : baseTimestamp);
-      lane.rank = Math.max(lane.rank, bestRank);
-      if (!this.#ranking.wants(lane.rank)) return;
-      if (!isCompressed(batch)) await this.#visit(lane, batch, undefined);
-      else if (!(await this.#visitCompressed(lane, batch))) return;
-      if (!lane.isOpen || this.#reachedLimit() !== undefined) return;
+      range.rank = Math.max(range.rank, bestRank);
+      if (!this.#ranking.wants(range.rank)) return;
+      if (!isCompressed(batch)) await this.#visit(range, batch, undefined);
+      else if (!(await this.#visitCompressed(range, batch))) return;
+      if (!range.isOpen || this.#reachedLimit() !== undefined) return;
     }
-    lane.advance(boundary);
-    this.#hasAdvanced ||= lane.to - lane.from < size;
+    range.advance(boundary);
+    this.#hasAdvanced ||= range.to - range.from < size;
   }
 
-  /** Resolves with false if compaction has replaced the batch, so that the lane must read again. */
-  async #visitCompressed(lane: Lane, batch: Uint8Array): Promise<boolean> {
-    const small = await inflateSmallBatch(batch);
-    if (small !== undefined) return this.#visit(lane, batch, small.records).then(() => true);
-    const { large, signal, holding } = this.#host;
-    const offset = Math.max(lane.from, readBatchHeader(batch).baseOffset);
-    const range = { offset, endOffset: batchEndOffset(batch) };
-    return withLargeBatch({ large, log: lane.log }, range, { signal, holding }, (content) =>
-      this.#visit(lane, content.batch, content.records),
+  /** Resolves with false if compaction has replaced the batch, so that the range must read again. */
+  async #visitCompressed(range: SearchRange, batch: Uint8Array): Promise<boolean> {
+    const small = await inflateSmallBatch(batch, this.#host.subject);
+    if (small !== undefined) return this.#visit(range, batch, small.records).then(() => true);
+    const { large, subject, signal, holding } = this.#host;
+    const offset = Math.max(range.from, readBatchHeader(batch).baseOffset);
+    const offsets = { offset, endOffset: batchEndOffset(batch) };
+    return withLargeBatch(
+      { large, log: range.log },
+      offsets,
+      { subject, signal, holding },
+      (content) => this.#visit(range, content.batch, content.records),
     );
   }
 
-  /** Offers the matches of a batch to the answer, and moves the lane past it. */
-  async #visit(lane: Lane, batch: Uint8Array, inflated: Uint8Array | undefined): Promise<void> {
+  /** Offers the matches of a batch to the answer, and moves the range past it. */
+  async #visit(
+    range: SearchRange,
+    batch: Uint8Array,
+    inflated: Uint8Array | undefined,
+  ): Promise<void> {
     const { newestFirst, recordBytesMax } = this.#query;
     const { baseOffset, leaderEpoch, recordCount, lastOffsetDelta } = readBatchHeader(batch);
     const endOffset = batchEndOffset(batch);
-    const to = Math.min(lane.to, endOffset);
+    const to = Math.min(range.to, endOffset);
     this.#spentBytes += inflated?.length ?? 0;
     const cursor = cursorIn(batch, inflated);
-    // One match more than the answer can take is kept: it closes the lane at the right offset.
+    // One match more than the answer can take is kept: it closes the range at the right offset.
     const matches = new Deque<SizedRecord>();
     const findsLast = newestFirst && this.#finder === undefined && recordCount > lastOffsetDelta;
-    cursor.skipTo(Math.max(lane.from, findsLast ? to - this.#countMax - 1 : 0));
+    cursor.skipTo(Math.max(range.from, findsLast ? to - this.#countMax - 1 : 0));
     let matchesBytes = 0;
     let workBytes = 0;
-    let lastRank = lane.rank;
+    let lastRank = range.rank;
     while (cursor.next() && cursor.offset < to) {
       lastRank = Math.max(lastRank, this.#rankOf(cursor.timestampMs));
       const { contentBytes } = cursor;
@@ -179,7 +187,7 @@ export class Scan {
       const isLarge = contentBytes > limits.searchWindowBytes;
       if (!(isLarge ? await this.#isInLarge(cursor) : (this.#finder?.isIn(cursor) ?? true)))
         continue;
-      const match = copyRecord(cursor, lane.log, leaderEpoch, recordBytesMax);
+      const match = copyRecord(cursor, range.log, leaderEpoch, recordBytesMax);
       matches.push(match);
       matchesBytes += match.bytes;
       if (!newestFirst && !fitsAnswer(matches.length, matchesBytes, this.#countMax)) break;
@@ -190,12 +198,12 @@ export class Scan {
     this.#finder?.release();
     const ordered = [...matches];
     for (const match of newestFirst ? ordered.reverse() : ordered) {
-      if (lane.isClosed) break;
-      lane.rank = Math.max(lane.rank, this.#rankOf(match.record.timestampMs));
-      this.#ranking.add(match, lane.rank);
+      if (range.isClosed) break;
+      range.rank = Math.max(range.rank, this.#rankOf(match.record.timestampMs));
+      this.#ranking.add(match, range.rank);
     }
-    lane.rank = Math.max(lane.rank, lastRank);
-    lane.advance(newestFirst ? baseOffset : endOffset);
+    range.rank = Math.max(range.rank, lastRank);
+    range.advance(newestFirst ? baseOffset : endOffset);
     this.#hasAdvanced = true;
   }
 

@@ -5,11 +5,11 @@ import { MemoryCommitLog } from "../../../test/support/memory-commit-log.ts";
 import {
   encodeBatch,
   ProglogError,
-  searchPages,
   searchQueryOf,
   seededRandom,
   systemClock,
 } from "../../base/index.ts";
+import { searchPages } from "../../client-core/index.ts";
 import type { Clock, RecordInput, SearchOptions, SearchPage } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { Tails } from "../tails/tails.ts";

@@ -20,7 +20,7 @@ import { tailsOf } from "../targets.ts";
 import { offsetsSince } from "../topics.ts";
 import type { PartitionReader } from "../topics.ts";
 import { findPartitions, inPartition } from "../whole-topic.ts";
-import { Lane } from "./lane.ts";
+import { SearchRange } from "./range.ts";
 import { Scan } from "./scan.ts";
 
 export interface SearchCaller {
@@ -48,44 +48,48 @@ export async function searchRecords(
     [request.from, request.to].some((bound) => (offsetIn(bound, at) ?? 0) > log.stableOffset);
   // The offsets may be from a server that has more records.
   if (partitions.some(isAhead)) await tails.topics.readBarrier(signal);
-  return tails.searches.run(subject, async () => {
+  const search = async (): Promise<SearchPage> => {
     signal.throwIfAborted();
     holding?.hold(SCAN_MEMORY_BYTES);
     try {
-      const lanes: Lane[] = [];
+      const ranges: SearchRange[] = [];
       const held: HeldRange[] = [];
       for (const log of partitions) {
-        const [lane, heldBack] = await laneOf(log, lanes.length, request, signal);
-        lanes.push(lane);
+        const [range, heldBack] = await rangeOf(log, ranges.length, request, signal);
+        ranges.push(range);
         held.push(...heldBack);
       }
       const { clock, large } = tails;
-      const page = await pageOf(new Scan({ clock, large, signal, holding }, request, lanes), lanes);
+      const page = await pageOf(
+        new Scan({ clock, large, subject, signal, holding }, request, ranges),
+        ranges,
+      );
       return withFields(page, { heldBack: held.slice(0, limits.heldRangesMax) });
     } finally {
       holding?.hold(-SCAN_MEMORY_BYTES);
     }
-  });
+  };
+  return tails.searches.run(subject, search, tails.observer);
 }
 
-async function pageOf(scan: Scan, lanes: readonly Lane[]): Promise<SearchPage> {
-  const sum = (of: (lane: Lane) => number): number =>
-    lanes.reduce((total, lane) => total + of(lane), 0);
-  const end = lanes.map(({ to }) => to);
-  const total = sum((lane) => lane.to - lane.from + lane.deleted);
+async function pageOf(scan: Scan, ranges: readonly SearchRange[]): Promise<SearchPage> {
+  const sum = (of: (range: SearchRange) => number): number =>
+    ranges.reduce((total, range) => total + of(range), 0);
+  const end = ranges.map(({ to }) => to);
+  const total = sum((range) => range.to - range.from + range.deleted);
   const limit = await scan.run();
   const remaining = sum(({ from, to }) => to - from);
-  const deleted = sum((lane) => lane.deleted);
+  const deleted = sum((range) => range.deleted);
   return {
     records: scan.records,
-    from: lanes.map(({ from }) => from),
-    to: lanes.map(({ to }) => to),
+    from: ranges.map(({ from }) => from),
+    to: ranges.map(({ to }) => to),
     end,
     searched: total - remaining - deleted,
     remaining,
     deleted,
     stoppedBy: remaining === 0 ? undefined : limit,
-    topicEpoch: topicEpochOf((lanes[0] as Lane).log.topicId),
+    topicEpoch: topicEpochOf((ranges[0] as SearchRange).log.topicId),
   };
 }
 
@@ -107,12 +111,12 @@ async function partitionsOf(
 }
 
 /** The part of the requested range that can be searched, and the part behind an open transaction. */
-async function laneOf(
+async function rangeOf(
   log: PartitionReader,
   at: number,
   request: SearchRequest,
   signal: AbortSignal,
-): Promise<[Lane, HeldRange[]]> {
+): Promise<[SearchRange, HeldRange[]]> {
   const resolve = async (bound: SearchBound): Promise<number> => {
     if (bound === "end") return log.stableOffset;
     if (!(bound instanceof Date)) return offsetIn(bound, at) ?? log.lowestOffset;
@@ -126,7 +130,7 @@ async function laneOf(
   // A search from the end asks for no record that exists.
   const isShort = to < asked && request.from !== "end";
   const held = isShort ? heldRange(log.partition, partitionEnds(log), to) : [];
-  return [new Lane(log, from, to, request.newestFirst), held];
+  return [new SearchRange(log, from, to, request.newestFirst), held];
 }
 
 /** The offset that a bound names for the searched partition with this index. */

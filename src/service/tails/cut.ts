@@ -43,9 +43,13 @@ const largeTurns = new Semaphore(1);
  * The batches of a read at `offset`. The first one is replaced by one for `offset` alone, and one for
  * the later offsets, if it has any. Both have the attribute `erased`.
  */
-export async function cutRun(read: readonly Uint8Array[], offset: number): Promise<Run> {
+export async function cutRun(
+  read: readonly Uint8Array[],
+  offset: number,
+  subject?: string,
+): Promise<Run> {
   const [first, ...later] = read;
-  const pieces = first === undefined ? [] : await cut(first, offset);
+  const pieces = first === undefined ? [] : await cut(first, offset, subject);
   const all = [...pieces, ...later];
   const batches = sizeOf(all) <= limits.batchBytesMax ? all : pieces;
   return { batches, inflated: undefined, isCut: true };
@@ -55,14 +59,14 @@ export async function cutRun(read: readonly Uint8Array[], offset: number): Promi
  * A batch stays whole if clients cannot decode it, or if its pieces do not fit into a message. Neither
  * happens to a batch of several records that a round has made.
  */
-async function cut(batch: Uint8Array, offset: number): Promise<Uint8Array[]> {
+async function cut(batch: Uint8Array, offset: number, subject?: string): Promise<Uint8Array[]> {
   if (isGapBatch(batch)) return [batch];
   if (batchEndOffset(batch) - batchBaseOffset(batch) === 1) return [marked(batch)];
   if (!isCompressed(batch)) return piecesOf(batch, undefined, offset);
   try {
-    const small = await inflateSmallBatch(batch);
+    const small = await inflateSmallBatch(batch, subject);
     const pieces = await (small === undefined
-      ? largeTurns.run(() => cutLarge(batch, offset))
+      ? largeTurns.run(() => cutLarge(batch, offset, subject), subject)
       : piecesOf(batch, small.records, offset));
     return sizeOf(pieces) <= limits.batchBytesMax ? pieces : [marked(batch)];
   } catch (caught) {
@@ -71,9 +75,13 @@ async function cut(batch: Uint8Array, offset: number): Promise<Uint8Array[]> {
   }
 }
 
-async function cutLarge(batch: Uint8Array, offset: number): Promise<Uint8Array[]> {
+async function cutLarge(
+  batch: Uint8Array,
+  offset: number,
+  subject?: string,
+): Promise<Uint8Array[]> {
   const bytesMax = limits.inflatedBatchBytesMax - BATCH_OVERHEAD_BYTES;
-  return piecesOf(batch, (await inflateBatch(batch, bytesMax)).records, offset);
+  return piecesOf(batch, (await inflateBatch(batch, bytesMax, subject)).records, offset);
 }
 
 async function piecesOf(

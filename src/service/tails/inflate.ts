@@ -14,13 +14,13 @@ export function asPlainRun(batches: readonly Uint8Array[]): Run | undefined {
  * ordinary read, and before a batch that is large or unreadable. If that is the first one, the run
  * has only this batch and `isLarge`, or this rejects.
  */
-export async function inflateRun(batches: readonly Uint8Array[]): Promise<Run> {
+export async function inflateRun(batches: readonly Uint8Array[], subject?: string): Promise<Run> {
   const inflated = new Map<Uint8Array, Uint8Array>();
   let bytes = 0;
   for (const [index, batch] of batches.entries()) {
     if (!isCompressed(batch)) continue;
     if (bytes >= limits.readChunkBytes) return { batches: batches.slice(0, index), inflated };
-    const small = await inflateSmallBatch(batch).catch((caught: unknown) => {
+    const small = await inflateSmallBatch(batch, subject).catch((caught: unknown) => {
       if (index === 0) throw storedBatchError(caught);
     });
     if (small === undefined || small.hasOversizedRecord) {

@@ -5,9 +5,11 @@ import {
   isCompressed,
   ProglogError,
   Semaphore,
+  Turns,
 } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import { inflateBatch } from "../../compression/index.ts";
+import { isOutdated } from "../topics.ts";
 import type { PartitionReader } from "../topics.ts";
 import { storedBatchError } from "../failures.ts";
 import * as limits from "../limits.ts";
@@ -15,6 +17,7 @@ import type { Account, Meter } from "../memory/meter.ts";
 
 /** A reader of a large batch. */
 export interface LargeReader {
+  readonly subject: string;
   /** The batch is in memory or has failed, or there may be room for the reader's answer. */
   wake(): void;
   /** The batch is no longer in memory. The reader must drop all views of it. */
@@ -32,13 +35,17 @@ export class LargeBatch {
   /** The offset of one of its records. */
   readonly offset: number;
   readonly endOffset: number;
-  /** `erasures` of the log before the batch was read. */
-  readonly erasures: number | undefined;
+  /** The same for the readers that can share it. */
+  readonly key: string;
   readonly readers: Set<LargeReader> = new Set<LargeReader>();
+  /** The subjects in whose turns it waits. */
+  readonly subjects: Set<string> = new Set<string>();
   content: Content | undefined;
   failure: { readonly error: unknown } | undefined;
   /** The log has another batch in its place. */
   #isGone = false;
+  /** `erasures` of the log at a time at which the batch was not outdated. */
+  #erasures: number;
   chargedBytes = 0;
   turnEndsAtMs = 0;
   usedAtMs = 0;
@@ -47,11 +54,16 @@ export class LargeBatch {
     this.log = log;
     this.offset = offset;
     this.endOffset = endOffset;
-    this.erasures = log.erasures;
+    this.#erasures = log.erasures;
+    this.key = `${endOffset} ${log.erasures}`;
   }
 
-  get key(): string {
-    return `${this.endOffset} ${this.erasures}`;
+  get isOutdated(): boolean {
+    const { log, content } = this;
+    if (isOutdated(log, this.#erasures, content === undefined ? [] : [content.batch])) return true;
+    // This is asked for each record, so each change is compared only once.
+    this.#erasures = log.erasures;
+    return false;
   }
 
   /** Whether compaction has moved `offset` into another batch, so that its reader must look again. */
@@ -71,7 +83,8 @@ export class LargeBatch {
     if (this.#isGone) return undefined;
     // A copy, because a view would keep the whole buffer of the read.
     const batch = new Uint8Array(stored);
-    return { batch, records: (await inflateBatch(batch)).records };
+    const [subject] = this.subjects;
+    return { batch, records: (await inflateBatch(batch, undefined, subject)).records };
   }
 }
 
@@ -80,8 +93,8 @@ export class LargeBatch {
  * on the disk can be 64 MiB in memory, so:
  *
  * - Readers of the same batch share one copy, which the meter counts.
- * - Batches are decompressed one after another, when the meter has room. A waiting one holds no
- *   memory, because it is read from the log when its turn comes.
+ * - Batches are decompressed one after another, when the meter has room, and subjects take turns.
+ *   A waiting one holds no memory, because it is read from the log when its turn comes.
  * - While others wait, a batch stays only for its turn, and only while it is read. Its remaining
  *   readers then wait for it again, so that a slow reader blocks no other one.
  */
@@ -90,10 +103,13 @@ export class LargeBatches {
   readonly turns: Semaphore = new Semaphore(1);
   readonly #clock: Clock;
   readonly #meter: Meter;
+  readonly #onRefused: (subject: string) => void;
   /** The most that one batch or answer waits for. */
   readonly #shareBytes: number;
   readonly #known = new WeakMap<PartitionReader, Map<string, LargeBatch>>();
   readonly #waiting = new Set<LargeBatch>();
+  /** Their order: once for each subject that reads them. It can still have batches that no longer wait. */
+  readonly #order = new Turns<LargeBatch>();
   readonly #held = new Set<LargeBatch>();
   #loading: LargeBatch | undefined;
   #account: Account | undefined;
@@ -107,11 +123,12 @@ export class LargeBatches {
   #answerStuckAtMs: number | undefined;
   #next: { readonly inMs: number; readonly cancel: () => void } | undefined;
 
-  constructor(clock: Clock, meter: Meter) {
+  /** `onRefused` hears of each subject whose read fails for lack of memory. */
+  constructor(clock: Clock, meter: Meter, onRefused: (subject: string) => void = () => undefined) {
+    this.#onRefused = onRefused;
     this.#clock = clock;
     this.#meter = meter;
-    const shareBytes = Math.floor(limits.largeBatchMeterShare * meter.bytesMax);
-    this.#shareBytes = Math.min(limits.readableBatchBytesMax, shareBytes);
+    this.#shareBytes = meter.largeBatchBytes;
   }
 
   /** The batch that has `offset` and ends at `endOffset`. If it is not in memory, `wake` follows. */
@@ -121,9 +138,13 @@ export class LargeBatches {
     const wanted = new LargeBatch(log, offset, endOffset);
     const large = known.get(wanted.key) ?? wanted;
     large.readers.add(reader);
+    if (large === wanted) this.#waiting.add(large);
+    if (this.#waiting.has(large) && !large.subjects.has(reader.subject)) {
+      large.subjects.add(reader.subject);
+      this.#order.push(reader.subject, large);
+    }
     if (large !== wanted) return large;
     known.set(large.key, large);
-    this.#waiting.add(large);
     this.#loadNext();
     this.#schedule();
     return large;
@@ -186,10 +207,13 @@ export class LargeBatches {
   }
 
   #loadNext(): void {
-    const [large] = this.#waiting;
+    const order = this.#order;
+    while (order.length > 0 && !this.#waiting.has(order.peek() as LargeBatch)) order.shift(0);
+    const large = order.peek();
     if (large === undefined) this.#batchStuckAtMs = undefined;
     if (large === undefined || this.#loading !== undefined || !this.#makeRoom()) return;
     this.#batchStuckAtMs = undefined;
+    order.shift();
     this.#waiting.delete(large);
     void this.#load(large);
   }
@@ -217,7 +241,11 @@ export class LargeBatches {
     const beganAtMs = this.#clock.monotonic();
     try {
       const content = await large.read();
-      if (account.isClosed) throw noMemory();
+      if (account.isClosed) {
+        const subjects = new Set([...large.readers].map(({ subject }) => subject));
+        for (const subject of subjects) this.#onRefused(subject);
+        throw noMemory();
+      }
       if (content === undefined) this.#forget(large);
       else this.#hold(large, content, beganAtMs);
     } catch (error) {

@@ -1,5 +1,11 @@
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { assert, offsetOutOfRange, ProglogError, readBatchHeader } from "../../base/index.ts";
+import {
+  assert,
+  offsetOutOfRange,
+  onAbort,
+  ProglogError,
+  readBatchHeader,
+} from "../../base/index.ts";
 import type { RecordCursor } from "../../base/index.ts";
 import { cursorIn } from "../../compression/index.ts";
 import type { Holding } from "../memory/meter.ts";
@@ -39,6 +45,7 @@ interface Unfinished<T> {
 /** The position of one reader in a large batch, which can leave the memory and come back. */
 export class LargeRead<T> implements LargeReader {
   readonly endOffset: number;
+  readonly subject: string;
   /** Compaction has replaced the batch. The last step has not advanced, and the reader must look again. */
   isReplaced = false;
   readonly #all: LargeBatches;
@@ -57,7 +64,9 @@ export class LargeRead<T> implements LargeReader {
     endOffset: number,
     encoding: RecordEncoding<T>,
     onReady: () => void,
+    subject = "",
   ) {
+    this.subject = subject;
     this.endOffset = endOffset;
     this.#all = large;
     this.#log = log;
@@ -99,7 +108,7 @@ export class LargeRead<T> implements LargeReader {
   #open(offset: number): RecordCursor | undefined {
     const log = this.#log;
     if (offset < log.lowestOffset) throw offsetOutOfRange(offset, log);
-    if (this.#large !== undefined && this.#large.erasures !== log.erasures) this.close();
+    if (this.#large?.isOutdated === true) this.close();
     const large = (this.#large ??= this.#all.join(this, log, offset, this.endOffset));
     if (large.failure !== undefined) throw large.failure.error;
     this.isReplaced = large.lacks(offset);
@@ -158,11 +167,12 @@ export async function readLargeRecord<T>(
   range: { readonly offset: number; readonly endOffset: number },
   encode: RecordEncoding<T>["encode"],
   signal: AbortSignal,
+  subject = "",
 ): Promise<Step<T>> {
   let resume: (() => void) | undefined;
   const wake = (): void => resume?.();
-  const read = new LargeRead(source, range.endOffset, { encode }, wake);
-  signal.addEventListener("abort", wake);
+  const read = new LargeRead(source, range.endOffset, { encode }, wake, subject);
+  const release = onAbort(signal, wake);
   try {
     for (;;) {
       signal.throwIfAborted();
@@ -170,10 +180,10 @@ export async function readLargeRecord<T>(
       if (step !== undefined) return step;
       await new Promise<void>((resolve) => (resume = resolve));
       // All readers of a batch wake at once, and each of them looks for its record.
-      await source.large.turns.run(nextTurn);
+      await source.large.turns.run(nextTurn, subject);
     }
   } finally {
-    signal.removeEventListener("abort", wake);
+    release();
     read.close();
   }
 }
@@ -185,10 +195,14 @@ export async function readLargeRecord<T>(
 export async function withLargeBatch(
   { large: all, log }: { readonly large: LargeBatches; readonly log: PartitionReader },
   range: { readonly offset: number; readonly endOffset: number },
-  caller: { readonly signal: AbortSignal; readonly holding: Pick<Holding, "hold"> | undefined },
+  caller: {
+    readonly subject: string;
+    readonly signal: AbortSignal;
+    readonly holding: Pick<Holding, "hold"> | undefined;
+  },
   work: (content: NonNullable<LargeBatch["content"]>) => Promise<void>,
 ): Promise<boolean> {
-  const { signal, holding } = caller;
+  const { subject, signal, holding } = caller;
   let resume: (() => void) | undefined;
   let large: LargeBatch | undefined;
   let usedBytes = 0;
@@ -201,8 +215,8 @@ export async function withLargeBatch(
     queueMicrotask(() => holding?.hold(heldBytes));
     wake();
   };
-  const reader: LargeReader = { wake, onDropped };
-  signal.addEventListener("abort", wake);
+  const reader: LargeReader = { subject, wake, onDropped };
+  const release = onAbort(signal, wake);
   try {
     for (;;) {
       signal.throwIfAborted();
@@ -219,7 +233,7 @@ export async function withLargeBatch(
       await new Promise<void>((resolve) => (resume = resolve));
     }
   } finally {
-    signal.removeEventListener("abort", wake);
+    release();
     all.leave(reader, large);
     holding?.hold(-heldBytes);
   }

@@ -4,6 +4,7 @@ import {
   batchBaseOffset,
   batchEndOffset,
   batchHasGaps,
+  firstIndexWhere,
   readBatchHeader,
   RecordCursor,
 } from "../../base/index.ts";
@@ -157,14 +158,7 @@ export class RecordPage implements Page {
 
 /** How many of the rising numbers are below `limit`. */
 function countBelow(numbers: readonly number[], limit: number): number {
-  let low = 0;
-  let high = numbers.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((numbers[middle] as number) < limit) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+  return firstIndexWhere(numbers.length, (at) => (numbers[at] as number) >= limit);
 }
 
 /** One chunk with all batches of a run. */

@@ -1,7 +1,7 @@
+import type { Semaphore } from "../../base/index.ts";
 import type { PartitionReader } from "../topics.ts";
 import * as limits from "../limits.ts";
 import type { Run, TailFormat } from "./page.ts";
-import type { Slots } from "./slots.ts";
 
 /** One read from the disk, for all streams at the same offset. */
 export class TailRead {
@@ -10,7 +10,10 @@ export class TailRead {
   run: Run | undefined;
   error: unknown;
   /** `erasures` of the log when the read began. */
-  erasures: number | undefined;
+  erasures = 0;
+  /** The subjects that wait for a place for it, and the one whose place it has got. */
+  readonly askers: Set<string> = new Set<string>();
+  holder: string | undefined;
   /** Streams that have not processed the result yet. */
   readonly waiting: Set<TailReader> = new Set<TailReader>();
 
@@ -21,12 +24,17 @@ export class TailRead {
 }
 
 /** Prepares batches for their readers. Only readers of records need them decompressed. */
-type RunOf = (batches: readonly Uint8Array[], offset: number) => Run | Promise<Run>;
+type RunOf = (
+  batches: readonly Uint8Array[],
+  offset: number,
+  subject?: string,
+) => Run | Promise<Run>;
 
 /** Readers share a read only if they need it in the same form. */
 export type ReadKind = TailFormat["kind"] | "cut";
 
 export interface TailReader {
+  readonly subject: string;
   /** The result is available. The reader calls `TailReads.release` in its next turn. */
   onRead(): void;
 }
@@ -40,12 +48,10 @@ export interface TailReader {
 export class TailReads {
   readonly #log: PartitionReader;
   readonly #byOffset = new Map<number, TailRead>();
-  readonly #queue: TailRead[] = [];
-  readonly #slots: Slots;
+  readonly #slots: Semaphore;
   readonly #runOf: RunOf;
-  readonly #retry = (): void => this.#next();
 
-  constructor(log: PartitionReader, slots: Slots, runOf: RunOf) {
+  constructor(log: PartitionReader, slots: Semaphore, runOf: RunOf) {
     this.#runOf = runOf;
     this.#log = log;
     this.#slots = slots;
@@ -56,10 +62,9 @@ export class TailReads {
     if (read === undefined) {
       read = new TailRead(this, offset);
       this.#byOffset.set(offset, read);
-      this.#queue.push(read);
     }
     read.waiting.add(reader);
-    this.#next();
+    this.#ask(read, reader.subject);
     return read;
   }
 
@@ -67,30 +72,42 @@ export class TailReads {
   release(read: TailRead, reader: TailReader): void {
     if (!read.waiting.delete(reader) || read.waiting.size > 0) return;
     const finished = this.#byOffset.get(read.offset) !== read;
-    if (finished) this.#slots.release();
+    if (finished) this.#slots.release(read.holder);
   }
 
-  #next(): void {
-    for (let read = this.#queue[0]; read !== undefined; read = this.#queue[0]) {
-      if (read.waiting.size === 0) this.#byOffset.delete(read.offset);
-      else if (this.#slots.take(this.#retry)) void this.#perform(read);
-      else return;
-      this.#queue.shift();
+  /** A read begins in the first turn of any of its subjects. */
+  #ask(read: TailRead, subject: string): void {
+    if (read.holder !== undefined || read.askers.has(subject)) return;
+    read.askers.add(subject);
+    const turn = this.#slots.acquire(subject);
+    if (turn === undefined) this.#begin(read, subject);
+    else void turn.then(() => this.#begin(read, subject));
+  }
+
+  #begin(read: TailRead, subject: string): void {
+    if (read.holder === undefined && read.waiting.size > 0) {
+      read.holder = subject;
+      void this.#perform(read);
+      return;
     }
+    if (read.holder === undefined && this.#byOffset.get(read.offset) === read) {
+      this.#byOffset.delete(read.offset);
+    }
+    this.#slots.release(subject);
   }
 
   async #perform(read: TailRead): Promise<void> {
     read.erasures = this.#log.erasures;
     try {
       const batches = await this.#log.read(read.offset, limits.readChunkBytes);
-      read.run = await this.#runOf(batches, read.offset);
+      read.run = await this.#runOf(batches, read.offset, read.holder);
     } catch (error) {
       read.error = error;
     }
     // A later reader at the same offset starts a new read.
     this.#byOffset.delete(read.offset);
     if (read.waiting.size === 0) {
-      this.#slots.release();
+      this.#slots.release(read.holder);
       return;
     }
     for (const reader of read.waiting) reader.onRead();

@@ -1,5 +1,6 @@
 import { batchEndOffset, offsetOutOfRange } from "../../base/index.ts";
 import type { ProglogError } from "../../base/index.ts";
+import { isOutdated } from "../topics.ts";
 import type { PartitionReader } from "../topics.ts";
 import { failureOf } from "../failures.ts";
 import * as limits from "../limits.ts";
@@ -14,6 +15,13 @@ import type { ReadKind, TailRead, TailReader, TailReads } from "./reads.ts";
 
 /** An entry in the queues of `Tails`, which calls `turn`. */
 export abstract class TailEntry extends Linked {
+  readonly subject: string;
+
+  constructor(subject: string) {
+    super();
+    this.subject = subject;
+  }
+
   abstract turn(): void;
   /** The server closes. */
   abstract fail(error: ProglogError): void;
@@ -62,6 +70,8 @@ export interface TailSink {
 }
 
 export interface TailOptions {
+  /** The subject in whose share and turns the stream is. Default: a client without a name. */
+  readonly subject?: string | undefined;
   readonly format: TailFormat;
   /** The first offset. If it cannot be read yet, the stream waits for it. */
   readonly offset: number;
@@ -100,7 +110,7 @@ export class TailStream extends TailEntry implements TailReader {
   #ended = false;
 
   constructor(tails: TailHost, cache: PageCache, sink: TailSink, options: TailOptions) {
-    super();
+    super(options.subject ?? "");
     this.#tails = tails;
     this.#cache = cache;
     this.#sink = sink;
@@ -243,7 +253,13 @@ export class TailStream extends TailEntry implements TailReader {
     const read = this.#takeRead();
     if (read?.isLarge === true && this.format.kind === "records") {
       const endOffset = batchEndOffset(read.batches[0] as Uint8Array);
-      this.#large = new LargeRead(this.#tails, endOffset, this.format, () => this.resume());
+      this.#large = new LargeRead(
+        this.#tails,
+        endOffset,
+        this.format,
+        () => this.resume(),
+        this.subject,
+      );
       this.#hasReadTo(endOffset);
       return undefined;
     }
@@ -314,9 +330,9 @@ export class TailStream extends TailEntry implements TailReader {
     const read = this.#read;
     if (read === undefined) return undefined;
     this.#dropRead();
-    if (read.run === undefined) throw failureOf(read.error);
-    // Otherwise, batches were replaced meanwhile, and the stream reads again.
-    return read.erasures === this.#tails.log.erasures ? read.run : undefined;
+    const { run, erasures } = read;
+    if (run === undefined) throw failureOf(read.error);
+    return isOutdated(this.#tails.log, erasures, run.batches) ? undefined : run;
   }
 
   #dropRead(): void {

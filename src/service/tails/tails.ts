@@ -1,7 +1,16 @@
-import { ProglogError, Semaphore, systemClock } from "../../base/index.ts";
-import type { Clock } from "../../base/index.ts";
+import {
+  limitError,
+  ProglogError,
+  Quota,
+  reported,
+  reportLimit,
+  Semaphore,
+  silentObserver,
+  systemClock,
+} from "../../base/index.ts";
+import type { Clock, Observer } from "../../base/index.ts";
 import * as limits from "../limits.ts";
-import { LinkedList } from "../linked-list.ts";
+import { LinkedList, LinkedTurns } from "../linked-list.ts";
 import { processMeter } from "../memory/meter.ts";
 import { SearchTurns } from "../search/search-turns.ts";
 import type { PartitionReader, Topics } from "../topics.ts";
@@ -12,7 +21,6 @@ import { KeptPages, PageCache } from "./page.ts";
 import type { TailFormat } from "./page.ts";
 import { TailReads } from "./reads.ts";
 import type { ReadKind } from "./reads.ts";
-import { Slots } from "./slots.ts";
 import { TailEntry, TailStream } from "./stream.ts";
 import type { TailHost, TailOptions, TailSink } from "./stream.ts";
 
@@ -24,13 +32,13 @@ import type { TailHost, TailOptions, TailSink } from "./stream.ts";
  * same offset.
  *
  * All partitions share the turns of the event loop, the memory for pages and large batches, and the
- * number of reads from the disk.
+ * number of reads from the disk. Subjects take turns in these, and each has a share of the entries.
  */
 export class Tails {
   readonly topics: Topics;
   /** Limits the reads of calls that request a single record. */
   readonly recordReads: Semaphore = new Semaphore(limits.recordReadsMax);
-  readonly reads: Slots = new Slots(limits.tailReadsMax);
+  readonly reads: Semaphore = new Semaphore(limits.tailReadsMax);
   readonly pages: KeptPages = new KeptPages();
   readonly large: LargeBatches;
   readonly searches: SearchTurns = new SearchTurns();
@@ -39,11 +47,13 @@ export class Tails {
   readonly active: Set<PartitionTails> = new Set<PartitionTails>();
   /** Counts the records that readers get. */
   onRead: (records: number) => void = () => undefined;
+  /** Hears of reads that a limit refuses. */
+  observer: Observer = silentObserver;
   readonly #partitions = new WeakMap<PartitionReader, PartitionTails>();
   readonly #runSoon: (task: () => void) => void;
-  readonly #ready = new LinkedList<TailEntry>();
-  #count = 0;
-  #wholeTopicCount = 0;
+  readonly #ready = new LinkedTurns<TailEntry>();
+  readonly #entries = new Quota(limits.tailWaitersMax);
+  readonly #wholeTopics = new Quota(limits.wholeTopicWaitersMax);
   #scheduled = false;
   #turnEndsAt = 0;
   #closed: ProglogError | undefined;
@@ -56,7 +66,9 @@ export class Tails {
   ) {
     this.topics = topics;
     this.clock = clock;
-    this.large = new LargeBatches(clock, processMeter());
+    this.large = new LargeBatches(clock, processMeter(), (subject) =>
+      reportLimit(this.observer, "read_memory", subject),
+    );
     this.#runSoon = schedule;
   }
 
@@ -72,7 +84,7 @@ export class Tails {
 
   /** The number of streams and calls that are served. */
   get count(): number {
-    return this.#count;
+    return this.#entries.total;
   }
 
   /** Ends all entries that wait for new records with this error. New ones are still accepted. */
@@ -89,46 +101,49 @@ export class Tails {
   }
 
   /** Counts places in the share of whole topics, besides `admit`. Throws `RESOURCE_EXHAUSTED`. */
-  takeShare(places: number): void {
-    if (this.#wholeTopicCount + places > limits.wholeTopicWaitersMax) {
-      throw new ProglogError(
-        "RESOURCE_EXHAUSTED",
-        "too many streams read whole topics: retry later or on another server",
-      );
-    }
-    this.#wholeTopicCount += places;
+  takeShare(places: number, subject = ""): void {
+    this.#take(this.#wholeTopics, subject, places, "read whole topics");
   }
 
-  releaseShare(places: number): void {
-    this.#wholeTopicCount -= places;
+  releaseShare(places: number, subject = ""): void {
+    this.#wholeTopics.add(subject, -places);
   }
 
   // For `PartitionTails` and `TopicStream`.
 
   /** Counts a new entry. Throws `RESOURCE_EXHAUSTED`, or after `close` the error that it got. */
-  admit(): void {
+  admit(subject = ""): void {
     if (this.#closed !== undefined) throw this.#closed;
-    if (this.#count >= limits.tailWaitersMax) {
-      throw new ProglogError(
-        "RESOURCE_EXHAUSTED",
-        "too many streams follow the log: retry later or on another server",
-      );
-    }
-    this.#count += 1;
+    this.#take(this.#entries, subject, 1, "follow the log");
   }
 
-  leave(): void {
-    this.#count -= 1;
+  /** Like `admit`, for a place that the subject has left just now. Others may have made its share smaller. */
+  readmit(subject: string): void {
+    if (this.#closed !== undefined) throw this.#closed;
+    this.#entries.add(subject, 1);
+  }
+
+  leave(subject = ""): void {
+    this.#entries.add(subject, -1);
   }
 
   ready(entry: TailEntry): void {
-    this.#ready.push(entry);
+    this.#ready.of(entry.subject).push(entry);
     this.#schedule();
   }
 
-  readyAll(entries: LinkedList<TailEntry>): void {
-    this.#ready.takeAll(entries);
+  readyAll(subject: string, entries: LinkedList<TailEntry>): void {
+    if (entries.empty) return;
+    this.#ready.of(subject).takeAll(entries);
     this.#schedule();
+  }
+
+  #take(quota: Quota, subject: string, places: number, what: string): void {
+    if (!quota.admits(subject, places)) {
+      const message = `too many streams ${what}: retry later or on another server`;
+      throw reported(this.observer, limitError("waiting_reads", message), subject);
+    }
+    quota.add(subject, places);
   }
 
   turnIsOver(): boolean {
@@ -136,7 +151,7 @@ export class Tails {
   }
 
   #schedule(): void {
-    if (this.#scheduled || this.#ready.empty) return;
+    if (this.#scheduled || this.#ready.peek() === undefined) return;
     this.#scheduled = true;
     this.#runSoon(() => {
       this.#scheduled = false;
@@ -161,7 +176,8 @@ export class PartitionTails implements TailHost {
   readonly all: Tails;
   readonly log: PartitionReader;
   readonly reads: Readonly<Record<ReadKind, TailReads>>;
-  readonly #waiting = new LinkedList<TailEntry>();
+  /** By subject, so that a commit moves all entries of each in one step. */
+  readonly #waiting = new Map<string, LinkedList<TailEntry>>();
   readonly #held = new LinkedList<TailEntry>();
   readonly #formats = new Map<TailFormat, { cache: PageCache; streams: number }>();
   /** The streams and calls of this partition. */
@@ -173,7 +189,9 @@ export class PartitionTails implements TailHost {
     this.all = all;
     this.log = log;
     this.reads = {
-      records: new TailReads(log, this.all.reads, inflateRun),
+      records: new TailReads(log, this.all.reads, (batches, _offset, subject) =>
+        inflateRun(batches, subject),
+      ),
       batches: new TailReads(log, this.all.reads, (batches) => ({
         batches,
         inflated: undefined,
@@ -193,10 +211,10 @@ export class PartitionTails implements TailHost {
   /**
    * Writes the log from `options.offset` on to the sink, until the stream is closed, reaches its
    * limit, or fails. Throws `RESOURCE_EXHAUSTED` above `limits.tailWaitersMax`, and after `Tails.close`
-   * the error that was passed to it.
+   * the error that was passed to it. `hadPlace`: see `Tails.readmit`.
    */
-  follow(sink: TailSink, options: TailOptions): TailStream {
-    this.#admit();
+  follow(sink: TailSink, options: TailOptions, hadPlace = false): TailStream {
+    this.#admit(options.subject ?? "", hadPlace);
     let format = this.#formats.get(options.format);
     if (format === undefined) {
       format = { cache: new PageCache(this.all.pages, () => this.log.erasures), streams: 0 };
@@ -209,12 +227,17 @@ export class PartitionTails implements TailHost {
   }
 
   /** Resolves when this server has `offset`; with `stableOffset`, when it can also be read. */
-  async waitFor(offset: number, signal?: AbortSignal, end: End = "highWatermark"): Promise<void> {
+  async waitFor(
+    offset: number,
+    signal?: AbortSignal,
+    subject = "",
+    end: End = "highWatermark",
+  ): Promise<void> {
     if (offset < this.log[end]) return;
     signal?.throwIfAborted();
-    this.#admit();
+    this.#admit(subject);
     await new Promise<void>((resolve, reject) => {
-      this.wait(new OffsetWaiter(this, { offset, end, signal, resolve, reject }));
+      this.wait(new OffsetWaiter(this, { offset, end, subject, signal, resolve, reject }));
     });
   }
 
@@ -223,7 +246,7 @@ export class PartitionTails implements TailHost {
    * counts as a waiting stream, and throws like `follow`.
    */
   watch(listener: ChangeListener): ChangeWatch {
-    this.#admit();
+    this.#admit(listener.subject);
     const watch = new ChangeWatch(this, listener);
     this.wait(watch);
     return watch;
@@ -231,18 +254,20 @@ export class PartitionTails implements TailHost {
 
   /** Ends the entries that wait for new records with this error. */
   endWaiting(error: ProglogError): void {
-    endAll(this.#waiting, error);
+    for (const list of [...this.#waiting.values()]) endAll(list, error);
   }
 
   /** Ends the entries that are not ready with this error. */
   end(error: ProglogError): void {
-    for (const list of [this.#waiting, this.#held]) endAll(list, error);
+    for (const list of [...this.#waiting.values(), this.#held]) endAll(list, error);
   }
 
   // The methods of `TailHost`, for the entries.
 
   wait(entry: TailEntry): void {
-    this.#waiting.push(entry);
+    let list = this.#waiting.get(entry.subject);
+    if (list === undefined) this.#waiting.set(entry.subject, (list = new LinkedList()));
+    list.push(entry);
   }
 
   ready(entry: TailEntry): void {
@@ -255,7 +280,8 @@ export class PartitionTails implements TailHost {
 
   forget(entry: TailEntry): void {
     entry.unlink();
-    this.all.leave();
+    if (this.#waiting.get(entry.subject)?.empty === true) this.#waiting.delete(entry.subject);
+    this.all.leave(entry.subject);
     this.#count -= 1;
     if (this.#count === 0) {
       this.#unsubscribe?.();
@@ -276,20 +302,24 @@ export class PartitionTails implements TailHost {
     return (this.#formats.get(format)?.streams ?? 0) > 1;
   }
 
-  #admit(): void {
-    this.all.admit();
+  #admit(subject: string, hadPlace = false): void {
+    if (hadPlace) this.all.readmit(subject);
+    else this.all.admit(subject);
     this.#count += 1;
     if (this.#count > 1) return;
     this.all.active.add(this);
-    this.#unsubscribe = this.log.onCommit(() => this.all.readyAll(this.#waiting));
+    this.#unsubscribe = this.log.onCommit(() => {
+      for (const [subject, list] of this.#waiting) this.all.readyAll(subject, list);
+    });
   }
 }
 
-function endAll(list: LinkedList<TailEntry>, error: ProglogError): void {
+function endAll(list: Pick<LinkedList<TailEntry>, "shift">, error: ProglogError): void {
   for (let entry = list.shift(); entry !== undefined; entry = list.shift()) entry.fail(error);
 }
 
 export interface ChangeListener {
+  readonly subject: string;
   /** Must not throw. */
   onChange(partition: number): void;
   /** The watch has ended. */
@@ -302,7 +332,7 @@ export class ChangeWatch extends TailEntry {
   #isClosed = false;
 
   constructor(tails: PartitionTails, listener: ChangeListener) {
-    super();
+    super(listener.subject);
     this.#tails = tails;
     this.#listener = listener;
   }
@@ -329,6 +359,7 @@ type End = "highWatermark" | "stableOffset";
 interface OffsetWait {
   readonly offset: number;
   readonly end: End;
+  readonly subject: string;
   readonly signal: AbortSignal | undefined;
   readonly resolve: () => void;
   readonly reject: (error: ProglogError) => void;
@@ -340,7 +371,7 @@ class OffsetWaiter extends TailEntry {
   readonly #onAbort = (): void => this.fail(ProglogError.from(this.#wait.signal?.reason));
 
   constructor(tails: PartitionTails, wait: OffsetWait) {
-    super();
+    super(wait.subject);
     this.#tails = tails;
     this.#wait = wait;
     wait.signal?.addEventListener("abort", this.#onAbort);

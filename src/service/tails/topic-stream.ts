@@ -4,7 +4,7 @@ import { failureOf } from "../failures.ts";
 import type { PartitionReader } from "../topics.ts";
 import { inPartition, partitionsFrom } from "../whole-topic.ts";
 import type { RecordFormat } from "./page.ts";
-import type { TailSink, TailStream } from "./stream.ts";
+import type { TailOptions, TailSink, TailStream } from "./stream.ts";
 import type { ChangeListener, ChangeWatch, Tails } from "./tails.ts";
 
 /** The objects for one partition of a stream, with those that its first reader creates. An estimate. */
@@ -18,7 +18,7 @@ export interface TopicSink extends TailSink {
   onPartitions(count: number, moreBytes: number): void;
 }
 
-export interface TopicStreamOptions {
+export interface TopicStreamOptions extends Pick<TailOptions, "subject"> {
   /** All partitions of a topic, in their order. */
   readonly partitions: readonly PartitionReader[];
   /** The first offset of each. */
@@ -46,6 +46,7 @@ interface Source {
  * partition does, and a client that stops reading holds none of the places for reads.
  */
 export class TopicStream implements ChangeListener {
+  readonly subject: string;
   readonly #tails: Tails;
   readonly #sink: TopicSink;
   readonly #endOffsets: readonly number[] | undefined;
@@ -70,6 +71,7 @@ export class TopicStream implements ChangeListener {
 
   /** Nothing is written before the next turn of the event loop. Throws like `PartitionTails.follow`. */
   constructor(tails: Tails, sink: TopicSink, options: TopicStreamOptions) {
+    this.subject = options.subject ?? "";
     this.#tails = tails;
     this.#sink = sink;
     this.#endOffsets = options.endOffsets;
@@ -77,7 +79,8 @@ export class TopicStream implements ChangeListener {
     this.#recordsLeft = options.maxRecords || Infinity;
     try {
       this.#takeShare(1);
-      this.#keepPlace();
+      tails.admit(this.subject);
+      this.#keepsPlace = true;
       this.#add(options.partitions, options.offsets);
       // The topic may have grown since the caller looked.
       if (this.#follows) this.#addNew();
@@ -110,7 +113,7 @@ export class TopicStream implements ChangeListener {
     this.#turn?.stream.close();
     for (const { watch } of this.#sources) watch?.close();
     this.#releasePlace();
-    this.#tails.releaseShare(this.#sharePlaces);
+    this.#tails.releaseShare(this.#sharePlaces, this.subject);
     this.#sharePlaces = 0;
   }
 
@@ -131,17 +134,17 @@ export class TopicStream implements ChangeListener {
   }
 
   #takeShare(places: number): void {
-    this.#tails.takeShare(places);
+    this.#tails.takeShare(places, this.subject);
     this.#sharePlaces += places;
   }
 
   #keepPlace(): void {
-    this.#tails.admit();
+    this.#tails.readmit(this.subject);
     this.#keepsPlace = true;
   }
 
   #releasePlace(): void {
-    if (this.#keepsPlace) this.#tails.leave();
+    if (this.#keepsPlace) this.#tails.leave(this.subject);
     this.#keepsPlace = false;
   }
 
@@ -187,13 +190,15 @@ export class TopicStream implements ChangeListener {
     this.#queue.delete(partition);
     const { log, endOffset } = this.#sources[partition] as Source;
     this.#releasePlace();
-    const stream = this.#tails.of(log).follow(this.#turnSink, {
+    const options = {
+      subject: this.subject,
       format: this.#formatOf(log),
       offset: this.#offsets[partition] as number,
       endOffset,
       maxRecords: Math.min(this.#roundRecords, this.#recordsLeft),
       isOneRead: true,
-    });
+    };
+    const stream = this.#tails.of(log).follow(this.#turnSink, options, true);
     this.#turn = { partition, stream };
   }
 

@@ -1,5 +1,5 @@
 import { createCipheriv, createDecipheriv, randomBytes, timingSafeEqual } from "node:crypto";
-import { ProglogError } from "../../base/index.ts";
+import { invalid, misconfigured, ProglogError } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 
 /** The number of bytes that encryption adds: a version byte, a nonce, and a tag. */
@@ -41,10 +41,7 @@ export class Keyring {
   /** Adds a key for decryption. The first key also encrypts. */
   install(key: Uint8Array): void {
     if (!KEY_SIZES.includes(key.length)) {
-      throw new ProglogError(
-        "CONFIGURATION",
-        `a gossip key must have 16, 24 or 32 bytes, not ${key.length}`,
-      );
+      throw misconfigured(`a gossip key must have 16, 24 or 32 bytes, not ${key.length}`);
     }
     if (this.#find(key) !== undefined) return;
     if (this.#keys.length >= limits.gossipKeysMax) {
@@ -58,7 +55,7 @@ export class Keyring {
   use(key: Uint8Array): void {
     const found = this.#find(key);
     if (found === undefined) {
-      throw new ProglogError("INVALID_ARGUMENT", "the key is not in the keyring; install it first");
+      throw invalid("the key is not in the keyring; install it first");
     }
     this.#keys = [found, ...this.#keys.filter((other) => other !== found)];
   }
@@ -67,8 +64,7 @@ export class Keyring {
   remove(key: Uint8Array): void {
     const found = this.#find(key);
     if (found !== undefined && found === this.#keys[0]) {
-      throw new ProglogError(
-        "INVALID_ARGUMENT",
+      throw invalid(
         "the primary key is in use and cannot be removed; make another key the primary one first",
       );
     }
@@ -78,7 +74,7 @@ export class Keyring {
   /** Encrypts in version 1 of memberlist's format: version, nonce, ciphertext, tag. */
   seal(plaintext: Uint8Array, associated: Uint8Array = NO_DATA): Uint8Array {
     const [key] = this.#keys;
-    if (key === undefined) throw new ProglogError("CONFIGURATION", "the keyring is empty");
+    if (key === undefined) throw misconfigured("the keyring is empty");
     const nonce = randomBytes(NONCE_BYTES);
     const cipher = createCipheriv(algorithmOf(key), key, nonce);
     cipher.setAAD(associated);

@@ -1,11 +1,12 @@
 import assert from "node:assert/strict";
 import { describe, test } from "node:test";
 import type { TestContext } from "node:test";
-import { ProglogError } from "../../base/index.ts";
+import { ProglogError, silentObserver } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { ManualClock, PeerServer, until } from "../testing/peer-server.ts";
 import type { PeerServerOptions } from "../testing/peer-server.ts";
 import { PeerCalls } from "./calls.ts";
+import type { PeerCallsOptions } from "./calls.ts";
 import type { Hello } from "./hello.ts";
 
 interface Caller {
@@ -22,7 +23,7 @@ function caller(
   t: TestContext,
   ports: Map<string, number>,
   name: string,
-  options: Partial<PeerServerOptions> & { readonly calls?: { readonly clock: ManualClock } } = {},
+  options: Partial<PeerServerOptions> & { readonly calls?: Partial<PeerCallsOptions> } = {},
 ): Caller {
   const early: { calls?: PeerCalls } = {};
   const replicaId = name.length;
@@ -71,6 +72,21 @@ describe("calls between servers", () => {
       a.calls.handle("bootstrapGrant", () => bytes("granted"));
       const granted = b.calls.call(a.member, "bootstrapGrant", bytes(""), PATIENT);
       assert.equal(text(await granted), "granted");
+    }
+  });
+
+  test("a server without a cluster may call only the methods of the bootstrap", async (t) => {
+    const [a, b] = await pair(t, { identity: { clusterId: "" } });
+    for (const method of [
+      "forwardAppends",
+      "control",
+      "work",
+      "workPiece",
+      "findRemoved",
+    ] as const) {
+      b.calls.handle(method, (payload) => payload);
+      const refused = { code: "PERMISSION_DENIED", notAppended: true };
+      await assert.rejects(a.calls.call(b.member, method, bytes(""), PATIENT), refused, method);
     }
   });
 
@@ -212,12 +228,54 @@ describe("calls between servers", () => {
       await until(() => running === at + 1);
     }
     await assert.rejects(ask(), { code: "RESOURCE_EXHAUSTED", notAppended: true });
+    b.calls.handle("forwardAppends", (payload) => payload);
+    const other = await a.calls.call(b.member, "forwardAppends", bytes("served"), PATIENT);
+    assert.equal(text(other), "served", "each method has its own limit");
     for (const resolve of waiting) resolve();
     await Promise.all(calls);
     const next = ask();
     await until(() => running === limits.peerCallsServedMax + 1);
     waiting.at(-1)?.();
     await next;
+  });
+
+  test("both limits of calls are reported", async () => {
+    const reports: string[] = [];
+    const ignore = (): void => undefined;
+    const calls = new PeerCalls({
+      links: { send: ignore, learn: ignore, heard: ignore, onEnded: () => ignore },
+      identity: () => ({ name: "a", replicaId: 1 }) as Hello["from"],
+      log: "default",
+      observer: {
+        ...silentObserver,
+        log: (_level, event, { limit, subject } = {}) =>
+          reports.push(`${event} ${limit} ${subject}`),
+      },
+    });
+    const b = { name: "b", replicaId: 2 };
+    const payload = bytes("");
+    calls.handle("bootstrapAsk", () => new Promise(ignore));
+    for (let call = 0; call <= limits.peerCallsServedMax; call++) {
+      const message = {
+        kind: "call",
+        log: "default",
+        from: 2,
+        to: 1,
+        call,
+        method: 1,
+        payload,
+      } as const;
+      calls.receive(message, { from: b } as Hello);
+    }
+    const sent = Array.from({ length: limits.peerCallsMax + 1 }, () =>
+      calls.call(b, "control", payload, PATIENT),
+    );
+    calls.close();
+    await Promise.allSettled(sent);
+    assert.deepEqual(reports, [
+      "limit.reached peer_calls node:b",
+      "limit.reached peer_calls node:a",
+    ]);
   });
 
   test("closing rejects pending calls", async (t) => {

@@ -4,8 +4,11 @@ import {
   below,
   decodeError,
   encodeError,
+  onAbort,
   PendingMap,
   ProglogError,
+  reportLimit,
+  Shares,
   silentObserver,
   systemClock,
   systemRandom,
@@ -32,8 +35,18 @@ export const PEER_METHODS = {
   /** The call of a worker, forwarded by a follower, and a piece of a long answer to it. */
   work: 18,
   workPiece: 19,
+  /** The leader asks which deleted and compacted records on a disk an erasure must cover. */
+  findRemoved: 20,
 } as const;
 export type PeerMethod = keyof typeof PEER_METHODS;
+
+/** All that a server may call before it has joined a cluster. */
+const BOOTSTRAP_METHODS: ReadonlySet<number> = new Set([
+  PEER_METHODS.bootstrapAsk,
+  PEER_METHODS.bootstrapGrant,
+  PEER_METHODS.bootstrapDecide,
+  PEER_METHODS.bootstrapOutcome,
+]);
 
 /** Answers a call. Thrown errors are returned to the caller. */
 export type PeerHandler = (
@@ -91,8 +104,8 @@ export class PeerCalls {
   readonly #observer: Observer;
   readonly #handlers = new Map<number, PeerHandler>();
   readonly #pending = new PendingMap<Pending>();
-  /** The number of running calls per caller. */
-  readonly #served = new Map<ReplicaId, number>();
+  /** The running calls by caller and method, so that slow commands leave room for appends. */
+  readonly #served = new Shares();
   readonly #unsubscribe: () => void;
   #next: number;
   #isClosed = false;
@@ -127,6 +140,7 @@ export class PeerCalls {
     if (signal?.aborted === true) return refused("CANCELLED", "the call was cancelled");
     if (this.#isClosed) return refused("UNAVAILABLE", "the server is shutting down");
     if (this.#pending.size >= limits.peerCallsMax) {
+      reportLimit(this.#observer, "peer_calls", `node:${this.#options.identity().name}`);
       return refused(
         "RESOURCE_EXHAUSTED",
         "too many calls to other servers are pending; retry later",
@@ -140,9 +154,9 @@ export class PeerCalls {
       );
       const end = (): void => {
         cancelTimer();
-        signal?.removeEventListener("abort", cancelled);
+        release();
       };
-      signal?.addEventListener("abort", cancelled);
+      const release = onAbort(signal, cancelled);
       this.#pending.set(call, {
         to,
         resolve: (answer) => {
@@ -222,10 +236,10 @@ export class PeerCalls {
   }
 
   #answer(call: Call, { from }: Hello): void {
-    const { replicaId } = from;
-    const running = this.#served.get(replicaId) ?? 0;
     const handler = this.#handlers.get(call.method);
-    if (running >= limits.peerCallsServedMax) {
+    const kind = `${from.replicaId} ${handler === undefined ? "unknown" : call.method}`;
+    if (this.#served.of(kind) >= limits.peerCallsServedMax) {
+      reportLimit(this.#observer, "peer_calls", `node:${from.name}`);
       const error = new ProglogError(
         "RESOURCE_EXHAUSTED",
         "too many calls from this server are pending; retry later",
@@ -236,13 +250,13 @@ export class PeerCalls {
       this.#reply(call, FAILED, encodeError(error));
       return;
     }
-    this.#served.set(replicaId, running + 1);
+    this.#served.add(kind, 1);
     void this.#run(handler, call, from)
       .then(
         (payload) => this.#reply(call, DONE, payload),
         (caught: unknown) => this.#reply(call, FAILED, encodeError(failureOf(caught))),
       )
-      .finally(() => this.#unserve(replicaId));
+      .finally(() => this.#served.add(kind, -1));
   }
 
   async #run(
@@ -254,13 +268,11 @@ export class PeerCalls {
       const text = `method ${method} is not supported by this server; it may have an older version`;
       throw new ProglogError("UNKNOWN_METHOD", text, { notAppended: true });
     }
+    if (from.clusterId === "" && !BOOTSTRAP_METHODS.has(method)) {
+      const text = `${from.name} has not joined a cluster, so it cannot forward requests`;
+      throw new ProglogError("PERMISSION_DENIED", text, { notAppended: true });
+    }
     return handler(payload, from);
-  }
-
-  #unserve(replicaId: ReplicaId): void {
-    const left = (this.#served.get(replicaId) ?? 1) - 1;
-    if (left === 0) this.#served.delete(replicaId);
-    else this.#served.set(replicaId, left);
   }
 
   #reply({ from, to, call, log }: Call, status: number, payload: Uint8Array): void {

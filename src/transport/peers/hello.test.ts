@@ -29,7 +29,7 @@ const FROM_HEX = "0300000001000000 04000000 01 0500000000000000 0400efbbbf61 020
 const HELLO: Hello = {
   protocolMin: 1,
   protocolMax: 258,
-  lane: "data",
+  channel: "data",
   from: FROM,
   to: { replicaId: 6, name: "b" },
   log: "l",

@@ -7,7 +7,7 @@ import type { ReplicaId } from "../../raft/index.ts";
 import * as limits from "../limits.ts";
 import { FRAME_HEAD_BYTES, RAFT_MAGIC, sealFrame } from "./frame.ts";
 import type { Frame } from "./frame.ts";
-import type { Lane } from "./message.ts";
+import type { Channel } from "./message.ts";
 
 /** The ALPN name of the protocol. */
 export const RAFT_ALPN = "proglog-raft";
@@ -32,7 +32,7 @@ export interface PeerIdentity {
 export interface Hello {
   readonly protocolMin: number;
   readonly protocolMax: number;
-  readonly lane: Lane;
+  readonly channel: Channel;
   readonly from: PeerIdentity;
   /** The server to connect to. The id is 0 if it is not known yet. */
   readonly to: { readonly name: string; readonly replicaId: ReplicaId };
@@ -68,7 +68,7 @@ export function encodeHello(hello: Hello): Frame {
   const writer = beginFrame();
   writer.u16(hello.protocolMin);
   writer.u16(hello.protocolMax);
-  writer.u8(hello.lane === "control" ? 0 : 1);
+  writer.u8(hello.channel === "control" ? 0 : 1);
   writeIdentity(writer, from);
   writer.u64(to.replicaId);
   writeText(writer, to.name);
@@ -79,12 +79,12 @@ export function encodeHello(hello: Hello): Frame {
 /** Throws `UNAVAILABLE` if the body is not a valid hello. */
 export function decodeHello(body: Uint8Array): Hello {
   const reader = new FieldReader(body, malformed);
-  const [protocolMin, protocolMax, lane] = [reader.u16(), reader.u16(), reader.u8()];
-  if (protocolMin > protocolMax || lane > 1) throw malformed();
+  const [protocolMin, protocolMax, channel] = [reader.u16(), reader.u16(), reader.u8()];
+  if (protocolMin > protocolMax || channel > 1) throw malformed();
   const from = readIdentity(reader);
   const to = { replicaId: reader.u64(), name: readText(reader) };
   const log = readText(reader);
-  return { protocolMin, protocolMax, lane: lane === 0 ? "control" : "data", from, to, log };
+  return { protocolMin, protocolMax, channel: channel === 0 ? "control" : "data", from, to, log };
 }
 
 export function encodeAnswer(answer: HelloAnswer): Frame {

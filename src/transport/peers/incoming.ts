@@ -7,7 +7,7 @@ import type { Frame } from "./frame.ts";
 import { mayOnlyCall } from "./greeting.ts";
 import { decodeHello, encodeAnswer } from "./hello.ts";
 import type { Hello, HelloAnswer } from "./hello.ts";
-import { laneOf } from "./message.ts";
+import { channelOf } from "./message.ts";
 import type { PeerMessage } from "./message.ts";
 import { isPing, pingFrame } from "./raft-codec.ts";
 import type { Ends, RaftCodec } from "./raft-codec.ts";
@@ -124,7 +124,7 @@ export class IncomingConnection {
     }
     const message = codec.decode(body, this.#ends);
     const isCall = message.kind === "call" || message.kind === "reply";
-    if (laneOf(message) !== this.#hello.lane || (mayOnlyCall(this.#hello) && !isCall)) {
+    if (channelOf(message) !== this.#hello.channel || (mayOnlyCall(this.#hello) && !isCall)) {
       throw new ProglogError(
         "UNAVAILABLE",
         `a message of kind "${message.kind}" is not allowed on this connection`,
@@ -148,7 +148,7 @@ export class IncomingConnection {
     this.#hello = hello;
     this.#ends = ends;
     this.#write(encodeAnswer(answer));
-    const isControl = hello.lane === "control";
+    const isControl = hello.channel === "control";
     this.#reader.bytesMax = isControl ? limits.peerControlFrameBytesMax : limits.peerFrameBytesMax;
     this.#cancelTimer();
     const check = (): void => {

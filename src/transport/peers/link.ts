@@ -7,9 +7,9 @@ import * as limits from "../limits.ts";
 import { PeerComplaints } from "./complaints.ts";
 import { PEER_PROTOCOL } from "./hello.ts";
 import type { HelloAnswer, PeerIdentity } from "./hello.ts";
-import { PeerLane } from "./lane.ts";
-import { laneOf } from "./message.ts";
-import type { Lane, LogWire, PeerMessage } from "./message.ts";
+import { PeerChannel } from "./channel.ts";
+import { channelOf } from "./message.ts";
+import type { Channel, LogWire, PeerMessage } from "./message.ts";
 import { RaftCodec } from "./raft-codec.ts";
 
 export interface PeerAddress {
@@ -49,12 +49,12 @@ export interface PeerLinkOptions {
 }
 
 /**
- * The two outgoing connections to a peer. The messages of a lane arrive in order, or not at all.
+ * The two outgoing connections to a peer. The messages of a channel arrive in order, or not at all.
  */
 export class PeerLink implements AsyncDisposable {
   readonly member: ConfigurationMember;
   readonly #codec: RaftCodec;
-  readonly #lanes: Readonly<Record<Lane, PeerLane>>;
+  readonly #channels: Readonly<Record<Channel, PeerChannel>>;
 
   /** A replica id of 0 accepts any replica with this name. */
   constructor(member: ConfigurationMember, options: PeerLinkOptions) {
@@ -63,12 +63,12 @@ export class PeerLink implements AsyncDisposable {
     const { identity, log, resolve, dial = dialPlain, onUnreachable, onEnded, onAnswer } = options;
     const { clock = systemClock, random = systemRandom, observer = silentObserver } = options;
     const complaints = new PeerComplaints(observer);
-    const laneTo = (lane: Lane): PeerLane =>
-      new PeerLane({
+    const channelTo = (channel: Channel): PeerChannel =>
+      new PeerChannel({
         hello: () => ({
           protocolMin: PEER_PROTOCOL.min,
           protocolMax: PEER_PROTOCOL.max,
-          lane,
+          channel,
           from: identity(),
           to: member,
           log,
@@ -77,19 +77,19 @@ export class PeerLink implements AsyncDisposable {
         onAnswer: (answer) => onAnswer?.(member, answer),
         onUnreachable: () => onUnreachable?.(member),
         onEnded: () => {
-          if (lane === "data") onEnded?.(member);
+          if (channel === "data") onEnded?.(member);
         },
         clock,
         random,
         observer,
         complaints,
       });
-    this.#lanes = { control: laneTo("control"), data: laneTo("data") };
+    this.#channels = { control: channelTo("control"), data: channelTo("data") };
   }
 
   /** Whether both connections are open. */
   get isOpen(): boolean {
-    return this.#lanes.control.isOpen && this.#lanes.data.isOpen;
+    return this.#channels.control.isOpen && this.#channels.data.isOpen;
   }
 
   /**
@@ -99,19 +99,19 @@ export class PeerLink implements AsyncDisposable {
   send(message: PeerMessage, onLost?: () => void): void {
     const frame = this.#codec.encode(message);
     assert(frame.bytes <= limits.peerFrameBytesMax, "a message fits into a frame");
-    this.#lanes[laneOf(message)].send({ parts: frame.parts, bytes: frame.bytes, onLost });
+    this.#channels[channelOf(message)].send({ parts: frame.parts, bytes: frame.bytes, onLost });
   }
 
   /**
    * Connects at once instead of waiting for the next attempt, because the peer has sent a message.
    */
   wake(): void {
-    this.#lanes.control.wake();
-    this.#lanes.data.wake();
+    this.#channels.control.wake();
+    this.#channels.data.wake();
   }
 
   async close(): Promise<void> {
-    await Promise.all([this.#lanes.control.close(), this.#lanes.data.close()]);
+    await Promise.all([this.#channels.control.close(), this.#channels.data.close()]);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

@@ -57,7 +57,7 @@ const one: PeerIdentity = {
 const hello: Hello = {
   protocolMin: 1,
   protocolMax: 1,
-  lane: "data",
+  channel: "data",
   from: one,
   to: { name: "two", replicaId: 2 },
   log: "default",
@@ -307,7 +307,7 @@ describe("handshakes", () => {
 describe("invalid data", () => {
   test("after the magic bytes closes only its own connection", async (t) => {
     const server = await listening(t);
-    const good = await greeted(server, { ...hello, lane: "control" });
+    const good = await greeted(server, { ...hello, channel: "control" });
     const noises = fc.sample(fc.uint8Array({ minLength: 1, maxLength: 300 }), 40);
     for (const noise of noises) {
       const socket = dial(server);
@@ -321,7 +321,7 @@ describe("invalid data", () => {
     await server.close();
   });
 
-  const frames: readonly (readonly [string, Hello["lane"], () => Buffer, string])[] = [
+  const frames: readonly (readonly [string, Hello["channel"], () => Buffer, string])[] = [
     ["an oversized frame", "data", () => headOf(limits.peerFrameBytesMax), "UNAVAILABLE"],
     ["a megabyte among heartbeats", "control", () => bytesOf(fetched(1e6)), "UNAVAILABLE"],
     ["entries among heartbeats", "control", () => bytesOf(fetched(1)), "UNAVAILABLE"],
@@ -329,10 +329,10 @@ describe("invalid data", () => {
     ["a changed byte", "data", () => changed(bytesOf(fetched(100)), 60), "UNAVAILABLE"],
     ["a pong", "data", () => bytesOf(pingFrame("pong")), "UNSUPPORTED_FORMAT"],
   ];
-  for (const [what, lane, bytes, code] of frames) {
+  for (const [what, channel, bytes, code] of frames) {
     test(`${what} closes the connection and is reported`, async (t) => {
       const server = await listening(t);
-      const socket = await greeted(server, { ...hello, lane });
+      const socket = await greeted(server, { ...hello, channel });
       socket.write(bytes());
       await closed(socket);
       assert.deepEqual([server.failures, server.received.length], [[code], 0]);
@@ -357,7 +357,7 @@ describe("invalid data", () => {
   test("a new connection replaces the peer's earlier one", async (t) => {
     const server = await listening(t);
     const first = await greeted(server, hello);
-    const other = await greeted(server, { ...hello, lane: "control" });
+    const other = await greeted(server, { ...hello, channel: "control" });
     const second = await greeted(server, hello);
     await closed(first);
     assert.equal(server.listener.connections, 2);

@@ -171,10 +171,10 @@ export class PeerListener implements AsyncDisposable {
   }
 
   /** Ends the peer's earlier connection, which may still look open although the peer closed it. */
-  #replace({ from, lane }: Hello): void {
+  #replace({ from, channel }: Hello): void {
     for (const connection of this.#connections.keys()) {
       const earlier = connection.hello;
-      if (earlier?.from.replicaId !== from.replicaId || earlier.lane !== lane) continue;
+      if (earlier?.from.replicaId !== from.replicaId || earlier.channel !== channel) continue;
       connection.cut("the peer has connected again");
     }
   }

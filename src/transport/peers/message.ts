@@ -38,8 +38,8 @@ export interface LogWire {
   decodeMarker(bytes: Uint8Array): unknown;
 }
 
-/** There are two connections per direction, so that heartbeats never wait behind large messages. */
-export type Lane = "control" | "data";
+/** A peer has a connection for each channel and direction, so that heartbeats never wait behind large messages. */
+export type Channel = "control" | "data";
 
 const DATA: ReadonlySet<string> = new Set([
   "appendEntries",
@@ -49,7 +49,7 @@ const DATA: ReadonlySet<string> = new Set([
 ]);
 
 /** `control`: heartbeats, votes and reads. `data`: appends, catch-up, repair and calls. */
-export function laneOf(message: PeerMessage): Lane {
+export function channelOf(message: PeerMessage): Channel {
   if (message.kind !== "raft") return "data";
   return DATA.has(message.message.kind) ? "data" : "control";
 }

@@ -15,7 +15,7 @@ import {
 import { FRAME_HEAD_BYTES, FrameReader, RAFT_MAGIC, sealFrame } from "./frame.ts";
 import { decodeAnswer, decodeHello, encodeAnswer, encodeHello, REFUSALS } from "./hello.ts";
 import type { Hello, PeerIdentity } from "./hello.ts";
-import { laneOf } from "./message.ts";
+import { channelOf } from "./message.ts";
 import type { PeerMessage } from "./message.ts";
 import { RaftCodec } from "./raft-codec.ts";
 import { RAFT_LAYOUTS, OTHER_CODES } from "./raft-layout.ts";
@@ -124,8 +124,8 @@ describe("the format of messages between replicas", () => {
       const listed = isMarker ? "index, term, length of the configuration" : numbers.join(", ");
       const rest = isMarker ? "marker" : (tail ?? "");
       assert.deepEqual(cells, ["", String(code), kind, cells[3], listed, flag, rest, ""]);
-      const lane = laneOf({ kind: "raft", message: { kind } } as never);
-      assert.equal(cells[3], lane);
+      const channel = channelOf({ kind: "raft", message: { kind } } as never);
+      assert.equal(cells[3], channel);
     }
   });
 
@@ -248,7 +248,7 @@ describe("the handshake", () => {
     .record({
       protocolMin: fc.nat(100),
       more: fc.nat(100),
-      lane: fc.constantFrom("control" as const, "data" as const),
+      channel: fc.constantFrom("control" as const, "data" as const),
       from: identity,
       to: fc.record({ name: fc.constant("b"), replicaId: fc.maxSafeNat() }),
       log: fc.constant("default"),

@@ -249,7 +249,7 @@ test("connections above the limit are closed", async () => {
   await read(first, 4);
   const second = dial(mux);
   await once(second, "close");
-  assert.deepEqual(refused, ["connection.refused"]);
+  assert.deepEqual(refused, ["connection.refused", "limit.reached"]);
   first.destroy();
 });
 

@@ -1,7 +1,7 @@
 import type { Server as HttpServer } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import type { SecureContextOptions, TLSSocket } from "node:tls";
-import { assert, silentObserver, systemClock } from "../../base/index.ts";
+import { assert, reportLimit, silentObserver, systemClock } from "../../base/index.ts";
 import type { Clock, Observer } from "../../base/index.ts";
 import * as limits from "../limits.ts";
 import { processSlots } from "./connection-slots.ts";
@@ -153,6 +153,7 @@ export class Mux implements AsyncDisposable {
     if (this.#sockets.size >= this.#connectionsMax) {
       socket.destroy();
       this.#refused("too many connections");
+      reportLimit(this.#observer, "connections", undefined);
       return;
     }
     if (!this.#slots.take(socket)) {
@@ -222,6 +223,7 @@ export class Mux implements AsyncDisposable {
   }
 
   #refusedFull(): void {
+    reportLimit(this.#observer, "connections", undefined);
     this.#refused("clients use all file descriptors that they may use");
     if (this.#clock.monotonic() - this.#fullToldAt < limits.shortageLogIntervalMs) return;
     this.#fullToldAt = this.#clock.monotonic();

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { connect } from "node:net";
 import type { Socket } from "node:net";
-import { isError, ProglogError } from "../../base/index.ts";
+import { errorText, ProglogError } from "../../base/index.ts";
 import { encodeValue, Fields, MsgpackReader, textOf } from "../gossip/msgpack.ts";
 import type { Encodable, Value } from "../gossip/msgpack.ts";
 import * as limits from "../limits.ts";
@@ -41,7 +41,7 @@ export class IpcClient implements AsyncDisposable {
     try {
       await once(socket, "connect");
     } catch (cause) {
-      const reason = isError(cause) ? cause.message : String(cause);
+      const reason = errorText(cause);
       throw new ProglogError("UNAVAILABLE", `no agent answers at ${host}:${port}: ${reason}`, {
         cause,
       });

@@ -1,4 +1,4 @@
-import { ProglogError } from "../../base/index.ts";
+import { invalid } from "../../base/index.ts";
 import { matchesExpression } from "../../gossip/index.ts";
 import type { KeyOperation, Member, Tags } from "../../gossip/index.ts";
 import { textOf } from "../gossip/msgpack.ts";
@@ -43,7 +43,7 @@ export const COMMANDS: Readonly<Record<string, IpcCommand>> = {
   "force-leave": tell((session, seq, body) => {
     const name = body.text("Node");
     if (!session.membership.forceLeave(name, body.flag("Prune"))) {
-      throw new ProglogError("INVALID_ARGUMENT", `there is no member "${name}"`);
+      throw invalid(`there is no member "${name}"`);
     }
     session.send(seq);
   }),
@@ -92,10 +92,7 @@ function tagOf({ tags }: Member, tag: string): string {
 function matches(expression: string, text: string): boolean {
   const found = matchesExpression(`^(?:${expression})$`, text);
   if (found !== undefined) return found;
-  throw new ProglogError(
-    "INVALID_ARGUMENT",
-    `the regular expression "${expression}" is invalid or not supported`,
-  );
+  throw invalid(`the regular expression "${expression}" is invalid or not supported`);
 }
 
 function textsOf(map: ValueMap): [string, string][] {

@@ -1,6 +1,6 @@
 import { createHash, timingSafeEqual } from "node:crypto";
 import type { Socket } from "node:net";
-import { ProglogError } from "../../base/index.ts";
+import { invalid, ProglogError } from "../../base/index.ts";
 import type { Clock } from "../../base/index.ts";
 import type { IncomingQuery } from "../../gossip/index.ts";
 import { encodeValue, Fields, MsgpackReader } from "../gossip/msgpack.ts";
@@ -104,8 +104,7 @@ export class IpcConnection implements IpcSession {
   }
 
   addStream(seq: number, stop: () => void): void {
-    if (this.#streams.has(seq))
-      throw new ProglogError("INVALID_ARGUMENT", "Stream with given sequence exists");
+    if (this.#streams.has(seq)) throw invalid("Stream with given sequence exists");
     if (this.#streams.size >= limits.ipcStreamsMax) {
       throw new ProglogError("RESOURCE_EXHAUSTED", "too many streams on this connection");
     }

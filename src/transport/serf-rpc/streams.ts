@@ -1,8 +1,8 @@
 import { ProglogError } from "../../base/index.ts";
+import type { MembershipEvent } from "../../gossip/index.ts";
 import type { Encodable, Fields } from "../gossip/msgpack.ts";
 import * as limits from "../limits.ts";
 import { levelOf } from "./log.ts";
-import type { IpcEvent } from "./port.ts";
 import { shownMember } from "./session.ts";
 import type { IpcSession } from "./session.ts";
 
@@ -44,7 +44,7 @@ interface EventRecord {
   readonly Event: string;
 }
 
-const EVENTS: Readonly<Partial<Record<IpcEvent["kind"], string>>> = {
+const EVENTS: Readonly<Partial<Record<MembershipEvent["kind"], string>>> = {
   join: "member-join",
   leave: "member-leave",
   failed: "member-failed",
@@ -52,7 +52,7 @@ const EVENTS: Readonly<Partial<Record<IpcEvent["kind"], string>>> = {
   reap: "member-reap",
 };
 
-function recordOf(session: IpcSession, event: IpcEvent): EventRecord | undefined {
+function recordOf(session: IpcSession, event: MembershipEvent): EventRecord | undefined {
   if (event.kind === "lost") return undefined;
   if (event.kind === "user") {
     const { name, payload, time, coalesce } = event;

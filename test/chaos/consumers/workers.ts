@@ -47,26 +47,26 @@ export class Workers implements AsyncDisposable {
     return [
       {
         kind: "worker-kill",
-        lane: "clients",
+        track: "clients",
         title: "kill -9 of a worker, and restart",
         run: (stage) => this.#kill(stage),
       },
       {
         kind: "worker-pause",
-        lane: "clients",
+        track: "clients",
         title: "SIGSTOP of a worker for less than a lease",
         run: (stage) => this.#pause(stage, leaseMs / 10, leaseMs / 2),
       },
       {
         kind: "worker-long-pause",
-        lane: "clients",
+        track: "clients",
         title: "SIGSTOP of a worker for more than a lease",
         run: (stage) => this.#pause(stage, 1.5 * leaseMs, 3 * leaseMs),
       },
       {
         kind: "worker-partition",
         // Healing ends all cuts, so it takes turns with the partitions of the servers.
-        lane: "network",
+        track: "network",
         title: "one or two workers cannot reach the servers, or get no answers",
         missing: ({ wires }) => (wires.kind === "namespaces" ? undefined : "network namespaces"),
         run: (stage) => this.#partition(stage),

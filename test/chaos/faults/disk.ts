@@ -52,7 +52,7 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
   return [
     {
       kind: "wipe",
-      lane: "disk",
+      track: "disk",
       title: "killed, its directory deleted, started again with the same name",
       async run(stage) {
         // A server that returns without data then gets a marker instead of the start of the log.
@@ -74,7 +74,7 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
     },
     {
       kind: "flip-stopped",
-      lane: "disk",
+      track: "disk",
       title: "bits flip in a file of a stopped server",
       run: (stage) =>
         touching(stage, "flip-stopped", async ({ at, dataDir }) => {
@@ -88,7 +88,7 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
     },
     {
       kind: "flip-running",
-      lane: "disk",
+      track: "disk",
       title: "bits flip in a segment of a running server",
       run: (stage) =>
         touching(stage, "flip-running", async ({ at, dataDir }) => {
@@ -99,7 +99,7 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
     },
     {
       kind: "full-disk",
-      lane: "disk",
+      track: "disk",
       title: "the disk is full",
       missing: needsMount,
       run: (stage) =>
@@ -111,7 +111,7 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
     },
     {
       kind: "slow-fsync",
-      lane: "disk",
+      track: "disk",
       title: "each write and fdatasync is slow",
       missing: needsStrace,
       run: (stage) =>
@@ -126,7 +126,7 @@ export function diskFaults(atlas: Atlas): readonly Fault[] {
     },
     {
       kind: "failing-fsync",
-      lane: "disk",
+      track: "disk",
       title: "an fdatasync fails: the server ends and is restarted",
       missing: needsStrace,
       run: (stage) =>

@@ -13,7 +13,7 @@ const SETTLE_MS = 500;
 export const MEMBER_FAULTS: readonly Fault[] = [
   {
     kind: "member",
-    lane: "disk",
+    track: "disk",
     title: "an additional server joins, becomes a voter, and is removed",
     async run(stage) {
       const { lab, watch } = stage;
@@ -28,7 +28,7 @@ export const MEMBER_FAULTS: readonly Fault[] = [
   },
   {
     kind: "transfer",
-    lane: "disk",
+    track: "disk",
     title: "an operator transfers the leadership",
     async run(stage) {
       const { name } = stage.pick() ?? { name: "" };

@@ -43,7 +43,7 @@ const names = (places: readonly Place[]): string => places.map(({ name }) => nam
 export const NETWORK_FAULTS: readonly Fault[] = [
   {
     kind: "partition",
-    lane: "network",
+    track: "network",
     title: "a minority is partitioned in both directions",
     run(stage) {
       const places = shuffled(stage);
@@ -55,7 +55,7 @@ export const NETWORK_FAULTS: readonly Fault[] = [
   },
   {
     kind: "one-way",
-    lane: "network",
+    track: "network",
     title: "one server cannot send, or cannot receive",
     run(stage) {
       const [one, ...others] = shuffled(stage);
@@ -71,7 +71,7 @@ export const NETWORK_FAULTS: readonly Fault[] = [
   },
   {
     kind: "partial",
-    lane: "network",
+    track: "network",
     title: "two servers cannot reach each other, and all others reach both",
     run(stage) {
       const [a, b] = shuffled(stage);
@@ -83,7 +83,7 @@ export const NETWORK_FAULTS: readonly Fault[] = [
   },
   {
     kind: "slow-link",
-    lane: "network",
+    track: "network",
     title: "the messages of one server are delayed and partly lost",
     run(stage) {
       const [one] = shuffled(stage);
@@ -97,7 +97,7 @@ export const NETWORK_FAULTS: readonly Fault[] = [
   },
   {
     kind: "flapping",
-    lane: "network",
+    track: "network",
     title: "one server is partitioned and reconnected once a second",
     async run(stage) {
       const [one, ...others] = shuffled(stage);

@@ -11,7 +11,7 @@ const READY_PATIENCE_MS = 15_000;
 export const PROCESS_FAULTS: readonly Fault[] = [
   {
     kind: "kill",
-    lane: "process",
+    track: "process",
     title: "kill -9 and restart",
     run: (stage) =>
       stage.holding("kill", async ({ at }) => {
@@ -22,7 +22,7 @@ export const PROCESS_FAULTS: readonly Fault[] = [
   },
   {
     kind: "kill-all",
-    lane: "process",
+    track: "process",
     title: "kill -9 of all servers at once",
     async run(stage) {
       const { lab } = stage;
@@ -41,7 +41,7 @@ export const PROCESS_FAULTS: readonly Fault[] = [
   },
   {
     kind: "pause",
-    lane: "process",
+    track: "process",
     title: "SIGSTOP, later SIGCONT",
     run: (stage) =>
       stage.holding("pause", async ({ server }) => {
@@ -52,7 +52,7 @@ export const PROCESS_FAULTS: readonly Fault[] = [
   },
   {
     kind: "short-pauses",
-    lane: "process",
+    track: "process",
     title: "SIGSTOP for a moment, every few seconds",
     run: (stage) =>
       stage.holding("short-pauses", async (place) => {
@@ -65,7 +65,7 @@ export const PROCESS_FAULTS: readonly Fault[] = [
   },
   {
     kind: "rolling-restart",
-    lane: "process",
+    track: "process",
     title: "all servers stopped and restarted, one by one",
     async run(stage) {
       const { lab, watch } = stage;
@@ -84,7 +84,7 @@ export const PROCESS_FAULTS: readonly Fault[] = [
   },
   {
     kind: "clock-jump",
-    lane: "process",
+    track: "process",
     title: "the wall clock of one server jumps, and jumps back",
     run: (stage) =>
       stage.holding("clock-jump", async (place) => {

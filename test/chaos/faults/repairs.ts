@@ -13,21 +13,21 @@ const LISTENING_MS = 12_000;
 /** Longer than an election timeout, and so frequent that the ten seconds always have some. */
 const PAUSE_MS = 300;
 const PAUSE_GAP_MS = 3_000;
-/** The time that a returning server needs for the ballast. */
-const BEHIND_SECONDS = 8;
+/** The time that a returning server needs for the ballast. Readers must have time to connect to it and wait. */
+const BEHIND_SECONDS = 16;
 const BALLAST = "ballast";
 const BALLAST_RECORD_BYTES = 256 * 1024;
 
 export const REPAIRS: readonly Fault[] = [
   {
     kind: "replace",
-    lane: "repair",
+    track: "repair",
     title: "a server is replaced by an empty one, while the others have short pauses",
     run: (stage) => stage.holding("replace", (place) => replace(stage, place)),
   },
   {
     kind: "far-behind",
-    lane: "repair",
+    track: "repair",
     title: "a follower returns far behind, and catches up slowly",
     async run(stage) {
       const { lab, watch } = stage;
@@ -49,7 +49,7 @@ export const REPAIRS: readonly Fault[] = [
 export function upgradeFault(overMs: number): Fault {
   return {
     kind: "upgrade",
-    lane: "upgrade",
+    track: "upgrade",
     title: "a server of the last release is stopped, and started with this version",
     async run(stage) {
       const { lab } = stage;

@@ -7,16 +7,16 @@ import type { Watch } from "../watch.ts";
 import { waitUnless } from "../wait.ts";
 
 /**
- * Faults of one lane are sequential; those of different lanes overlap. For example, a leader is
+ * Faults of one track are sequential; those of different tracks overlap. For example, a leader is
  * killed during a partition, while the disk of another server is restored. Only a `repair` is alone.
  */
-export const LANES = ["network", "process", "disk", "clients", "upgrade", "repair"] as const;
-export type Lane = (typeof LANES)[number];
+export const TRACKS = ["network", "process", "disk", "clients", "upgrade", "repair"] as const;
+export type Track = (typeof TRACKS)[number];
 
 /** A fault, from its beginning to its end. */
 export interface Fault {
   readonly kind: string;
-  readonly lane: Lane;
+  readonly track: Track;
   /** The description in the report. */
   readonly title: string;
   /** What this machine lacks for the fault; undefined if it is possible. */
@@ -28,7 +28,7 @@ export interface Fault {
 /** A fault that happened. */
 export interface FaultEvent {
   readonly kind: string;
-  readonly lane: Lane;
+  readonly track: Track;
   target: string;
   readonly beganMs: number;
   /** Undefined while the fault lasts. */

@@ -1,4 +1,7 @@
-/** Erases records of transactions while consumers and Kafka's clients read them. `load/ledger.ts` has the rules. */
+/**
+ * Erases records of transactions, by offset and by key in turns, while consumers and Kafka's clients read
+ * them. `load/ledger.ts` has the rules.
+ */
 import { below } from "../../../src/base/index.ts";
 import { PAYMENTS } from "../load/ledger.ts";
 import { textIn } from "../load/readers.ts";
@@ -6,31 +9,41 @@ import { waitUnless } from "../wait.ts";
 import type { Part, Scene } from "./feature.ts";
 
 const PAUSE_MS_MAX = 2_000;
+/** An erasure by key also searches the other servers and the archive. */
+const ERASURE_MS_MAX = 60_000;
 const ERASED = "erased records of transactions";
+const BY_KEY = "erased keys";
 
 export function erasure(scene: Scene): Part {
-  return { needs: [ERASED], run: () => erase(scene) };
+  // The feature `appends` needs an erasure by offset.
+  return { needs: [BY_KEY], run: () => erase(scene) };
 }
 
 async function erase(scene: Scene): Promise<void> {
   const { lab, journal, signal } = scene;
   const { ledger } = scene.histories;
   const random = scene.random();
-  await using operator = lab.operator(PAYMENTS);
+  await using operator = lab.operator(PAYMENTS, ERASURE_MS_MAX);
   await using client = lab.client();
+  let isByKey = true;
   while (!signal.aborted) {
     await waitUnless(below(random, PAUSE_MS_MAX), signal);
     const erased = ledger.takeForErasure();
     if (erased === undefined) continue;
-    const { partition, offset } = erased;
-    const record = await operator
-      .ask("EraseRecords", { partition, from: offset, to: offset + 1 })
+    const { key, partition, offset } = erased;
+    const erasing: Promise<unknown> = isByKey
+      ? operator
+          .ask("EraseKey", { key }, { signal })
+          .then(({ records }) => ledger.checkErasedKey(erased, records))
+      : operator.ask("EraseRecords", { partition, from: offset, to: offset + 1 }, { signal });
+    const record = await erasing
       .then(() =>
         client.topic(PAYMENTS, { partition }).read(offset, { consistency: "linearizable" }),
       )
       .catch(() => undefined);
     if (record === undefined) continue;
     ledger.checkErased(erased, textIn(record));
-    journal.count(ERASED);
+    journal.count(isByKey ? BY_KEY : ERASED);
+    isByKey = !isByKey;
   }
 }

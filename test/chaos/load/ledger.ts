@@ -112,6 +112,11 @@ export class Ledger {
     if (text !== "") this.#journal.violate("K4", `${key} was erased, and a reader got ${text}`);
   }
 
+  /** The answer to an erasure of a record's key. No other record has that key. */
+  checkErasedKey({ key }: Erasable, count: number): void {
+    if (count > 1) this.#journal.violate("K3", `the erasure of ${key} has found ${count} records`);
+  }
+
   /** The number of payments of each key that every reader must get. */
   expected(): Map<string, number> {
     const counts = new Map(this.#counts);

@@ -22,7 +22,7 @@ test("the console has at most 150 KB compressed", () => {
 describe("the console", needsBrowser, () => {
   after(closeBrowser);
   // These tests mostly wait for the next poll of a page.
-  describe("in one tab", { concurrency: 3 }, () => {
+  describe("in one tab", { concurrency: 2 }, () => {
     overviewTests();
     topicTests();
     recordTests();

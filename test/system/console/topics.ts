@@ -8,7 +8,7 @@ import { KafkaClient } from "../../support/kafka-client.ts";
 import { expectAccessible, expectMessage, MARKUP, untilFigure, visit } from "./rig.ts";
 
 export function topicTests(): void {
-  test("a person creates, changes and deletes a topic", async () => {
+  test("a person creates, changes, truncates and deletes a topic", async () => {
     await using server = await startTestServer();
     const client = server.client();
     await using visitor = await visit(`${server.httpUrl}/console/topics`);
@@ -67,6 +67,13 @@ export function topicTests(): void {
     await expectAccessible(page);
 
     await page.goBack();
+    await page.getByRole("button", { name: "Truncate topic" }).click();
+    await dialog.getByLabel("to confirm").fill("orders");
+    await page.keyboard.press("Enter");
+    await dialog.waitFor({ state: "detached" });
+    await untilFigure(page, "Records", "0");
+    assert.equal((await client.describeTopic("orders")).partitions[3]?.lowest, 1);
+
     await page.getByRole("button", { name: "Delete topic" }).click();
     await dialog.getByLabel("to confirm").fill("order");
     assert.ok(await dialog.getByRole("button", { name: "Delete topic" }).isDisabled());
@@ -106,6 +113,22 @@ export function topicTests(): void {
     await page.getByRole("row", { name: /^0 4 0 B .* 2 \d+ B$/ }).waitFor();
     await untilFigure(page, "Records", "2");
     await expectAccessible(page);
+  });
+
+  test("a key is erased after a confirmation", async () => {
+    await using server = await startTestServer({ topics: [TOPIC] });
+    const topic = server.client().topic(TOPIC);
+    for (const key of [MARKUP, "other", MARKUP]) await topic.produce({ key, value: "1" });
+    await using visitor = await visit(`${server.httpUrl}/console/topic/settings?topic=${TOPIC}`);
+    const { page } = visitor;
+    await page.getByRole("button", { name: "Erase a key" }).click();
+    await page.getByLabel("Key", { exact: true }).fill(MARKUP);
+    await expectAccessible(page);
+    await page.getByRole("button", { name: "Continue" }).click();
+    await page.getByLabel("to confirm").fill(TOPIC);
+    await page.getByRole("button", { name: "Erase key" }).click();
+    await page.getByText("Erased 2 records and 0 dead letters.").waitFor();
+    assert.deepEqual([(await topic.read(0)).key, (await topic.read(1)).text()], [null, "1"]);
   });
 
   test("a topic shows the transaction that holds its readers back, until that ends", async () => {

@@ -134,6 +134,10 @@ function rulesTest(): unknown {
           series(`proglog_table_used_ratio{${well},table="partitions"}`, steady(0.85)),
           series(`proglog_table_used_ratio{${ill},table="partitions"}`, steady(0.8)),
           series(`proglog_table_used_ratio{${well},table="group_offsets"}`, steady(0.79)),
+          series(`proglog_consumer_state_damaged{${well}}`, steady(1)),
+          series('proglog_consumer_state_damaged{job="healthy"}', steady(0)),
+          series(`proglog_limit_reached_total{${ill},limit="calls"}`, "0+3x60"),
+          series(`proglog_limit_reached_total{${well},limit="calls"}`, "0x27 500x33"),
           series(archiveOf("interval", "healthy"), steady(1)),
           series(archiveOf("lag", "healthy"), steady(1.2)),
           series(archiveOf("interval", "hourly"), steady(3_600)),
@@ -141,6 +145,11 @@ function rulesTest(): unknown {
           series(archiveOf("interval", "failing"), steady(1)),
           series(archiveOf("lag", "failing"), "0+60x60"),
           series(archiveOf("interval", "mixed"), steady(1)),
+          series('proglog_archive_damaged_objects{job="healthy"}', "0x20 1x5 0x35"),
+          series('proglog_archive_damaged_objects{job="failing"}', steady(2)),
+          series('proglog_archive_failing{job="healthy",task="scrub"}', "0x20 1x40"),
+          series('proglog_archive_failing{job="failing",task="tail"}', steady(1)),
+          series('proglog_archive_failing{job="failing",task="maintenance"}', steady(1)),
         ],
         alert_rule_test: [
           alert("ProglogArchiveBehind", [
@@ -148,6 +157,37 @@ function rulesTest(): unknown {
           ]),
           alert("ProglogArchiveNotWritten", [
             ofJob("mixed", "mixed has an archive, but no leader writes to it"),
+          ]),
+          alert("ProglogArchiveDamaged", [
+            {
+              exp_labels: { severity: "critical", job: "failing" },
+              exp_annotations: {
+                summary: "The archive of failing has 2 missing or damaged objects",
+              },
+            },
+          ]),
+          alert("ProglogArchiveMaintenanceFailing", [
+            {
+              exp_labels: { severity: "warning", job: "failing", task: "maintenance" },
+              exp_annotations: {
+                summary: "The task maintenance of the archive of failing keeps failing",
+              },
+            },
+          ]),
+          alert("ProglogConsumerStateDamaged", [
+            {
+              exp_labels: { severity: "critical", job: "proglog" },
+              exp_annotations: {
+                summary:
+                  "The leader of proglog cannot read the state of consumers, so they get no records",
+              },
+            },
+          ]),
+          alert("ProglogLimitReached", [
+            {
+              exp_labels: { ...severity("warning"), limit: "calls" },
+              exp_annotations: { summary: "ill keeps reaching its limit calls" },
+            },
           ]),
           alert("ProglogDown", []),
           alert("ProglogNoLeader", []),

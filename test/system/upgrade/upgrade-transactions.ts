@@ -79,13 +79,17 @@ export async function readDuringTransactions(
   const args = [version.client, cluster.addresses[follower] ?? "", TOPIC];
   const program = join(import.meta.dirname, "upgrade-reader.ts");
   const child = fork(program, args, { env: cleanEnvironment() });
-  const messages = on(child, "message", { signal: AbortSignal.timeout(PATIENCE_MS) });
+  const stuck = new AbortController();
+  const messages = on(child, "message", { signal: stuck.signal });
+  // The limit is for one record, because all rounds together can take longer on a busy machine.
+  const patience = setTimeout(() => stuck.abort(JSON.stringify([...read])), PATIENCE_MS);
   const read = new Map(READERS.map((name): [string, string[]] => [name, []]));
   const committed: string[] = [];
   /** Receives the records of the readers, until `isDone` is true after one of them. */
   const receive = async (isDone: (name: string) => boolean): Promise<void> => {
     for (let name = ""; !isDone(name);) {
       const next = (await messages.next()).value as [[name: string, value: string]];
+      patience.refresh();
       [[name]] = next;
       read.get(name)?.push(next[0][1]);
     }
@@ -122,6 +126,7 @@ export async function readDuringTransactions(
   try {
     await cluster.server(follower).explain(run);
   } finally {
+    clearTimeout(patience);
     child.kill("SIGKILL");
     await messages.return?.();
     await Promise.all([outer.disconnect(), inner.disconnect()]);

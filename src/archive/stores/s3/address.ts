@@ -1,4 +1,4 @@
-import { printable, ProglogError } from "../../../base/index.ts";
+import { misconfigured, printable } from "../../../base/index.ts";
 
 export type Variables = Readonly<Record<string, string | undefined>>;
 
@@ -12,6 +12,7 @@ export interface S3Address {
   readonly region: string;
 }
 
+export const DEFAULT_REGION = "us-east-1";
 export const REGION: RegExp = /^[\w-]{1,64}$/;
 /** In the host of an endpoint, this selects virtual-hosted requests. */
 const BUCKET_MARK = "{bucket}";
@@ -24,25 +25,25 @@ export function parseAddress(
   const { env } = given;
   const [bucket = "", ...parts] = location.slice("s3://".length).replace(/\/$/, "").split("/");
   if (!/^[A-Za-z\d][\w.-]{1,253}[A-Za-z\d]$/.test(bucket)) {
-    throw invalid(
+    throw misconfigured(
       "the name after s3:// is not that of a bucket. Write s3://BUCKET/PREFIX; keys belong in " +
         "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and the server in AWS_ENDPOINT_URL",
     );
   }
   // URLs drop such parts, so the objects would be elsewhere than a listing looks for them.
   if (parts.some((part) => /^\.{0,2}$|[\p{Cc}\p{Cs}]/u.test(part))) {
-    throw invalid(
+    throw misconfigured(
       `the prefix in the bucket ${bucket} has an empty part, ".", ".." or a control character`,
     );
   }
   const region =
-    firstSet(given.region, env["AWS_REGION"], env["AWS_DEFAULT_REGION"]) ?? "us-east-1";
+    firstSet(given.region, env["AWS_REGION"], env["AWS_DEFAULT_REGION"]) ?? DEFAULT_REGION;
   if (!REGION.test(region)) {
-    throw invalid(`"${printable(region)}" is not a region. An example is eu-central-1`);
+    throw misconfigured(`"${printable(region)}" is not a region. An example is eu-central-1`);
   }
   const endpoint = firstSet(given.endpoint, env["AWS_ENDPOINT_URL_S3"], env["AWS_ENDPOINT_URL"]);
   if (endpoint !== undefined && !isEndpoint(endpoint.replace(BUCKET_MARK, bucket))) {
-    throw invalid(
+    throw misconfigured(
       "the S3 endpoint must be a URL like https://s3.example.com, without a user, password or query",
     );
   }
@@ -57,10 +58,6 @@ export function firstSet(...values: (string | undefined)[]): string | undefined 
 function isEndpoint(text: string): boolean {
   if (!/^https?:\/\/[^?#@]+$/i.test(text)) return false;
   return URL.canParse(text);
-}
-
-function invalid(message: string): ProglogError {
-  return new ProglogError("CONFIGURATION", message);
 }
 
 /** The URL of the bucket, without a slash at its end. */

@@ -1,11 +1,17 @@
 /** One HTTP request with streamed bodies. `fetch` would keep all of an upload in memory. */
 import * as http from "node:http";
 import * as https from "node:https";
-import { type Clock, printable, ProglogError } from "../../../base/index.ts";
+import {
+  type Clock,
+  misconfigured,
+  onAbort,
+  printable,
+  ProglogError,
+  throwIfAborted,
+} from "../../../base/index.ts";
 import { bodyChanged } from "../body.ts";
 import * as limits from "../limits.ts";
 import type { ObjectBody } from "../object-store.ts";
-import { throwIfAborted } from "../retry.ts";
 
 export interface Outgoing {
   readonly method: string;
@@ -71,6 +77,7 @@ class Exchange {
   #failure: unknown;
   #reject: (error: unknown) => void = () => undefined;
   #stopTimer: () => void = () => undefined;
+  #unsubscribe: () => void = () => undefined;
   /** Ends the upload's wait for the connection. */
   #wake: () => void = () => undefined;
 
@@ -83,13 +90,16 @@ class Exchange {
   start(asksFirst: boolean): Promise<Answer> {
     return new Promise((resolve, reject) => {
       this.#reject = reject;
-      this.#outgoing.signal?.addEventListener("abort", this.#onAbort);
+      this.#unsubscribe = onAbort(this.#outgoing.signal, (error) => this.#fail(error));
       this.#request.on("error", (error) => {
         // After an early answer, the rest of the upload may fail, and the answer can still be read.
         if (this.#response === undefined) this.#fail(this.#networkError(error));
       });
       this.#request.on("response", (response) => {
         this.#response = response;
+        // MinIO closes the connection after it has refused a body, without saying so in its answer.
+        if (this.#outgoing.body !== undefined && (response.statusCode ?? 0) >= 300)
+          this.#request.shouldKeepAlive = false;
         response.on("error", () => undefined);
         this.#wake();
         this.#expectProgress();
@@ -182,10 +192,6 @@ class Exchange {
     });
   }
 
-  readonly #onAbort = (): void => {
-    this.#fail(ProglogError.from(this.#outgoing.signal?.reason, "CANCELLED"));
-  };
-
   #fail(error: unknown): void {
     this.#failure ??= error;
     this.#reject(error);
@@ -196,7 +202,7 @@ class Exchange {
   /** Only a connection whose request and answer are complete is used again. */
   #end(): void {
     this.#stopTimer();
-    this.#outgoing.signal?.removeEventListener("abort", this.#onAbort);
+    this.#unsubscribe();
     if (this.#response?.readableEnded === true && this.#request.writableEnded) return;
     this.#request.destroy();
     this.#response?.destroy();
@@ -208,13 +214,12 @@ class Exchange {
     const server = `the S3 server ${this.#outgoing.url.origin}`;
     if (NO_TLS.test(message)) {
       const text = `${server} does not answer with TLS. Check its port, or use http:// in the endpoint`;
-      return new ProglogError("CONFIGURATION", text);
+      return misconfigured(text);
     }
     if (!TLS_PROBLEM.test(code)) {
       return new ProglogError("UNAVAILABLE", `the connection to ${server} failed: ${reason}`);
     }
-    return new ProglogError(
-      "CONFIGURATION",
+    return misconfigured(
       `TLS with ${server} failed: ${reason}. Check the endpoint; ` +
         "for a private CA, set NODE_EXTRA_CA_CERTS",
     );

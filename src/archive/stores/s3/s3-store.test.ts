@@ -16,6 +16,7 @@ import { continueWaitMs, requestIdleMsMax } from "../limits.ts";
 import type { ObjectStore } from "../object-store.ts";
 import { openStore, type StoreOptions } from "../open-store.ts";
 import { bucketUrl, parseAddress } from "./address.ts";
+import { renewingProvider } from "./credentials.ts";
 
 const ETAG = { etag: '"1"' };
 const STORED = reply(200, "", ETAG);
@@ -118,9 +119,9 @@ describe("the S3 client", () => {
     s3.replyWith(STORED);
     await store.put("packs/a", text("a"));
     assert.equal(await store.swap("head", Buffer.from("a"), '"0"'), '"1"');
-    const { url, headers } = s3.requests[1] ?? assert.fail();
+    const { url, headers } = s3.requests.at(-1) ?? assert.fail();
     assert.equal(url, "/bucket/shop/head");
-    assert.equal(headers["x-amz-security-token"], "token-2");
+    assert.equal(headers["x-amz-security-token"], "token-3");
     assert.equal(headers["content-md5"], "DMF1ucDxtqgxw5niaXcmYQ==");
     assert.match(
       headers.authorization ?? "",
@@ -128,12 +129,73 @@ describe("the S3 client", () => {
     );
   });
 
+  test("reads rejected credentials again, once for all requests, and repeats only with new ones", async (t) => {
+    let file = "old";
+    let cached: string | undefined;
+    let reads = 0;
+    const credentials = renewingProvider({
+      defaultProvider: ({ ignoreCache }) => {
+        reads += 1;
+        if (ignoreCache || cached === undefined) cached = file;
+        const keys = { accessKeyId: cached, secretAccessKey: "secret" };
+        return () => Promise.resolve(keys);
+      },
+    });
+    const { s3, store } = await setUp(t, { credentials });
+    const put = (): Promise<void> => store.put("packs/a", text("a"));
+    const accept = (key: string, refusal: Reply): void =>
+      s3.replyWith((response, request) =>
+        (request.headers.authorization?.includes(`=${key}/`) ? STORED : refusal)(response, request),
+      );
+    accept("new", refuse(400, "ExpiredToken"));
+    await assert.rejects(put(), { code: "CONFIGURATION", message: /Renew the credentials/ });
+    assert.equal(s3.requests.length, 1);
+    for (const code of ["ExpiredToken", "InvalidAccessKeyId", "AccessDenied"]) {
+      [file, reads] = [code, 0];
+      accept(file, refuse(403, code));
+      await Promise.all([put(), put(), put()]);
+      await put();
+      assert.equal(reads, 1, code);
+    }
+    accept("new", refuse(503, "SlowDown"));
+    await assert.rejects(put(), UNAVAILABLE);
+    assert.equal(reads, 1);
+  });
+
+  test("only uploads name the encryption, and the store must confirm it", async (t) => {
+    const name = "x-amz-server-side-encryption";
+    const { s3, store } = await setUp(t, { encryption: "aws:kms", kmsKey: "alias/shop" });
+    const confirmed = reply(200, "", { ...ETAG, [name]: "aws:kms" });
+    s3.replyWith(confirmed, confirmed, confirmed, reply(200, "<DeleteResult/>"));
+    await store.put("packs/a", text("a"));
+    await store.swap("head", BYTE, undefined);
+    await read(store, "packs/a");
+    await store.delete(["packs/a"]);
+    assert.deepEqual(
+      s3.requests.map(({ headers }) => [headers[name], headers[`${name}-aws-kms-key-id`]].join()),
+      ["aws:kms,alias/shop", "aws:kms,alias/shop", ",", ","],
+    );
+    const noKms = "<Message>KMS is not configured</Message>";
+    for (const [answer, code, message] of [
+      [STORED, "CONFIGURATION", /without confirming the encryption aws:kms/],
+      [refuse(200, "InternalError"), "UNAVAILABLE", /InternalError/],
+      [refuse(501, "NotImplemented", noKms), "CONFIGURATION", /Check --archive-encryption/],
+    ] as const) {
+      s3.replyWith(answer);
+      await assert.rejects(store.put("packs/a", text("a")), { code, message });
+    }
+    await assert.rejects(setUp(t, { kmsKey: "a" }), /needs --archive-encryption aws:kms/);
+    await assert.rejects(setUp(t, { encryption: "aws:kms", kmsKey: "a\nb" }), /not printable/);
+  });
+
   test("only 412 and a missing key fail a condition; a race decides nothing", async (t) => {
     const { s3, store } = await setUp(t);
     for (const failed of [refuse(412, "PreconditionFailed"), refuse(404, "NoSuchKey")]) {
-      s3.replyWith(failed);
+      s3.replyWith(STORED, failed);
       assert.equal(await store.swap("head", BYTE, '"0"'), undefined);
     }
+    s3.replyWith(refuse(404, "NoSuchKey"), STORED);
+    assert.equal(await store.swap("head", BYTE, '"0"'), undefined, "the object is missing");
     const cases: [Reply, string, RegExp][] = [
       [refuse(409, "ConditionalRequestConflict"), "UNAVAILABLE", /Conflict/],
       [refuse(503, "SlowDown"), "UNAVAILABLE", /SlowDown/],
@@ -156,7 +218,7 @@ describe("the S3 client", () => {
   test("a 404 that is not NoSuchKey does not look like a missing object", async (t) => {
     const { s3, store } = await setUp(t);
     s3.replyWith(reply(404, "<html>Not found</html>"));
-    await assert.rejects(store.get("head"), {
+    await assert.rejects(store.get("packs/a"), {
       code: "CONFIGURATION",
       message: /Check the endpoint/,
     });
@@ -171,7 +233,7 @@ describe("the S3 client", () => {
   test("https:// for a server without TLS says so", async (t) => {
     const { env } = await startMockS3(t);
     const endpoint = env["AWS_ENDPOINT_URL"]?.replace("http:", "https:");
-    await assert.rejects(openStore("s3://bucket", { env, endpoint }).get("head"), {
+    await assert.rejects(openStore("s3://bucket", { env, endpoint }).get("packs/a"), {
       code: "CONFIGURATION",
       message: /does not answer with TLS\. Check its port, or use http:/,
     });
@@ -181,7 +243,7 @@ describe("the S3 client", () => {
     const { s3, store } = await setUp(t, { env: { AWS_SESSION_TOKEN: "my-token" } });
     const more = `<Message>my-token ${MOCK_SECRET}&#27;[2J</Message><Token-0>my-token</Token-0>`;
     s3.replyWith(refuse(400, "InvalidToken", more));
-    await assert.rejects(store.get("head"), /\(\[secret\] \[secret\]\\u001b\[2J\)\. Check AWS/);
+    await assert.rejects(store.get("packs/a"), /\(\[secret\] \[secret\]\\u001b\[2J\)\. Check AWS/);
   });
 
   test("takes the bucket's region from a redirect, and does not follow its Location", async (t) => {
@@ -193,7 +255,7 @@ describe("the S3 client", () => {
     const regions = s3.requests.map((request) => request.headers.authorization?.split("/")[2]);
     assert.deepEqual(regions, ["us-east-1", "eu-west-1", "eu-west-1", "eu-north-1", "eu-north-1"]);
     s3.replyWith(refuse(301, "PermanentRedirect", "", headers));
-    await assert.rejects(store.get("head"), { code: "CONFIGURATION", message: /the region/ });
+    await assert.rejects(store.get("packs/a"), { code: "CONFIGURATION", message: /the region/ });
   });
 
   test("signs with the server's time if the clock is wrong, and warns", async (t) => {
@@ -204,7 +266,7 @@ describe("the S3 client", () => {
     s3.replyWith(skewed, STORED, skewed);
     await store.put("packs/a", text("a"));
     assert.equal(s3.requests[1]?.headers["x-amz-date"], "20300101T100000Z");
-    await assert.rejects(store.get("head"), /Set the clock/);
+    await assert.rejects(store.get("packs/a"), /Set the clock/);
     assert.equal(warnings.length, 1);
   });
 
@@ -277,12 +339,12 @@ describe("the S3 client", () => {
     const { s3, store } = await setUp(t, { clock });
     const stalled = { code: "UNAVAILABLE", message: /no progress for 30 s/ };
     s3.replyWith(() => clock.fire(requestIdleMsMax));
-    await assert.rejects(store.get("head"), stalled);
+    await assert.rejects(store.get("packs/a"), stalled);
     await assert.rejects(store.put("packs/a", bodyOf(LONG)), stalled);
     s3.replyWith((response) =>
       response.writeHead(200, { ...ETAG, "content-length": 2 }).write("a"),
     );
-    const chunks = (await store.get("head"))?.chunks[Symbol.asyncIterator]() ?? assert.fail();
+    const chunks = (await store.get("packs/a"))?.chunks[Symbol.asyncIterator]() ?? assert.fail();
     await chunks.next();
     // The time that the caller takes does not count.
     clock.fire(requestIdleMsMax);
@@ -296,7 +358,7 @@ describe("the S3 client", () => {
     const { s3, store } = await setUp(t);
     const stop = new AbortController();
     s3.replyWith(() => stop.abort());
-    await assert.rejects(store.get("head", stop), { code: "CANCELLED" });
+    await assert.rejects(store.get("packs/a", stop), { code: "CANCELLED" });
   });
 
   test("a long upload is not read if it is rejected, and is sent if nothing answers Expect", async (t) => {
@@ -324,11 +386,19 @@ describe("the S3 client", () => {
       code: "CONFIGURATION",
       message: /ignores If-None-Match/,
     });
-    s3.replyWith(page([], LAST), STORED, failed, STORED, STORED, deleted);
+    s3.replyWith(page([], LAST), STORED, failed, STORED, STORED, STORED, STORED, deleted);
     await assert.rejects(checkConditions(store), {
       code: "CONFIGURATION",
       message: /ignores If-Match/,
     });
     assert.equal(s3.requests.at(-1)?.url, "/bucket/?delete=");
   });
+});
+
+test("a connection is used again, except after a refused body", async (t) => {
+  const { s3, store } = await setUp(t);
+  s3.replyWith(STORED, refuse(412, "PreconditionFailed"), STORED);
+  for (let count = 0; count < 3; count++) await store.swap("probe-1", BYTE, undefined);
+  const [first, second, third] = s3.requests.map(({ socket }) => socket);
+  assert.deepEqual([second === first, third === second], [true, false]);
 });

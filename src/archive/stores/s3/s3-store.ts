@@ -1,3 +1,4 @@
+import { buffer } from "node:stream/consumers";
 import { printable, ProglogError } from "../../../base/index.ts";
 import { bodyOf } from "../body.ts";
 import { rangeIn } from "../files.ts";
@@ -6,10 +7,12 @@ import type {
   CallOptions,
   GetOptions,
   ListedObject,
+  ListOptions,
   ObjectBody,
   ObjectStore,
   StoredObject,
 } from "../object-store.ts";
+import { NO_RETRY } from "../object-store.ts";
 import type { S3Address } from "./address.ts";
 import type { Answer } from "./exchange.ts";
 import { refusalError } from "./refusal.ts";
@@ -64,17 +67,20 @@ export class S3Store implements ObjectStore {
     await this.#write(key, body, undefined, options);
   }
 
-  swap(
+  async swap(
     key: string,
     bytes: Uint8Array,
     expected: string | undefined,
     options: CallOptions = {},
   ): Promise<string | undefined> {
+    // MinIO 2025-01 ignores `If-Match` for a missing object, so a deleted `head` would come back.
+    if (expected !== undefined && !(await this.#exists(key, options))) return undefined;
     const condition = expected === undefined ? { "if-none-match": "*" } : { "if-match": expected };
     return this.#write(key, bodyOf(bytes), condition, options);
   }
 
-  async *list(prefix: string, { signal }: CallOptions = {}): AsyncGenerator<ListedObject> {
+  async *list(prefix: string, options: ListOptions = {}): AsyncGenerator<ListedObject> {
+    const { signal, repeat = NO_RETRY } = options;
     const action = `listing ${this.location}`;
     const wholePrefix = this.#address.prefix + prefix;
     // XML cannot hold every character of a key.
@@ -82,10 +88,8 @@ export class S3Store implements ObjectStore {
     let token: string | undefined;
     for (let emptyPages = 0; emptyPages < emptyPagesMax; emptyPages++) {
       const query = token === undefined ? base : { ...base, "continuation-token": token };
-      const page = await this.#callXml(
-        action,
-        { method: "GET", query, signal },
-        "ListBucketResult",
+      const page = await repeat(() =>
+        this.#callXml(action, { method: "GET", query, signal }, "ListBucketResult"),
       );
       const isEncoded = textOf(page, "EncodingType") === "url";
       for (const entry of page.children.filter(({ name }) => name === "Contents")) {
@@ -130,6 +134,13 @@ export class S3Store implements ObjectStore {
     }
   }
 
+  async #exists(key: string, { signal }: CallOptions): Promise<boolean> {
+    const object = await this.get(key, { range: { from: 0, to: 1 }, signal });
+    // A connection is used again only after its answer is read.
+    if (object !== undefined) await buffer(object.chunks);
+    return object !== undefined;
+  }
+
   async #write(
     key: string,
     body: ObjectBody,
@@ -152,7 +163,7 @@ export class S3Store implements ObjectStore {
     if (versionId !== "null") {
       this.#warn(
         `the bucket ${this.#address.bucket} has versioning, so it keeps deleted objects and erased ` +
-          "records. Suspend versioning, or add a lifecycle rule that expires noncurrent versions",
+          "records. Add a lifecycle rule that expires noncurrent versions. Suspending versioning does not delete them",
       );
     }
     return etag;

@@ -5,6 +5,10 @@
 // The operator's API of proglog: members, leadership, topics, retention and consumer groups. Any server accepts
 // these calls, and forwards changes to the leader. The permission `administer` for the cluster allows all methods.
 // docs/security.md has the permissions that are enough for one topic or group.
+//
+// The HTTP API, its OpenAPI document and the types of the clients are generated from this file, with its comments.
+// JSON has the fields in the order in which they are written here.
+// In HTTP and in the clients, a request needs the fields whose comment begins with "Required".
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
@@ -14,7 +18,7 @@ import type { Message, UnknownEnum } from "@bufbuild/protobuf";
  * Describes the file cluster/v1/cluster.proto.
  */
 export const file_cluster_v1_cluster: GenFile = /*@__PURE__*/
-  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhIKCnJlcGxpY2FfaWQYAiABKAQSJAoEcm9sZRgDIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYBCABKAgSEAoIcnBjX2FkZHIYBSABKAkSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAkiiwMKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIMCgR0ZXJtGAUgASgEEhQKDGNvbW1pdF9pbmRleBgGIAEoBBISCgpsYXN0X2luZGV4GAcgASgEEg4KBmxvd2VzdBgIIAEoBBIMCgRuZXh0GAkgASgEEigKCXJldGVudGlvbhgKIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uEg8KB2RhbWFnZWQYCyABKAgSIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyEiQKB3N0b3JhZ2UYDSABKAsyEy5jbHVzdGVyLnYxLlN0b3JhZ2USJAoHYXJjaGl2ZRgOIAEoCzITLmNsdXN0ZXIudjEuQXJjaGl2ZRIlCgh3YXJuaW5ncxgUIAMoCzITLmNsdXN0ZXIudjEuV2FybmluZyKNAQoHQXJjaGl2ZRIQCghsb2NhdGlvbhgBIAEoCRInCgVzdGF0ZRgCIAEoDjIYLmNsdXN0ZXIudjEuQXJjaGl2ZVN0YXRlEhYKDmFyY2hpdmVkX2luZGV4GAMgASgEEhMKBmxhZ19tcxgEIAEoBEgAiAEBEg8KB3Byb2JsZW0YBSABKAlCCQoHX2xhZ19tcyJKCgdXYXJuaW5nEgwKBGNvZGUYASABKAkSEAoIY3JpdGljYWwYAiABKAgSDwoHbWVzc2FnZRgDIAEoCRIOCgZhZHZpY2UYBCABKAkiYAoHU3RvcmFnZRIOCgZ0b3BpY3MYASABKA0SEgoKcGFydGl0aW9ucxgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEh0KFXJldGVudGlvbl90b3RhbF9ieXRlcxgEIAEoBCI0ChlUcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0EgoKAnRvGAEgASgJEgsKA2xvZxgKIAEoCSIsChpUcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRIOCgZsZWFkZXIYASABKAkiLQoQQWRkTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSI3ChFBZGRNZW1iZXJSZXNwb25zZRIiCgZtZW1iZXIYASABKAsyEi5jbHVzdGVyLnYxLk1lbWJlciI/ChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgSCwoDbG9nGAogASgJIhYKFFJlbW92ZU1lbWJlclJlc3BvbnNlIrQBChJDcmVhdGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEj4KCHNldHRpbmdzGAMgAygLMiwuY2x1c3Rlci52MS5DcmVhdGVUb3BpY1JlcXVlc3QuU2V0dGluZ3NFbnRyeRILCgNsb2cYCiABKAkaLwoNU2V0dGluZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIhUKE0NyZWF0ZVRvcGljUmVzcG9uc2UirgEKD1NldFRvcGljUmVxdWVzdBIMCgRuYW1lGAEgASgJEhIKCnBhcnRpdGlvbnMYAiABKA0SOwoIc2V0dGluZ3MYAyADKAsyKS5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdC5TZXR0aW5nc0VudHJ5EgsKA2xvZxgKIAEoCRovCg1TZXR0aW5nc0VudHJ5EgsKA2tleRgBIAEoCRINCgV2YWx1ZRgCIAEoCToCOAEiEgoQU2V0VG9waWNSZXNwb25zZSJEChJEZWxldGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRITCgt0b3BpY19lcG9jaBgCIAEoBBILCgNsb2cYCiABKAkiFQoTRGVsZXRlVG9waWNSZXNwb25zZSKAAQoTU2V0UmV0ZW50aW9uUmVxdWVzdBIcCg9yZXRlbnRpb25fYnl0ZXMYASABKARIAIgBARIZCgxyZXRlbnRpb25fbXMYAiABKARIAYgBARILCgNsb2cYCiABKAlCEgoQX3JldGVudGlvbl9ieXRlc0IPCg1fcmV0ZW50aW9uX21zIkAKFFNldFJldGVudGlvblJlc3BvbnNlEigKCXJldGVudGlvbhgBIAEoCzIVLmNsdXN0ZXIudjEuUmV0ZW50aW9uIkUKE0RlbGV0ZUJlZm9yZVJlcXVlc3QSDgoGb2Zmc2V0GAEgASgEEgsKA2xvZxgKIAEoCRIRCglwYXJ0aXRpb24YFCABKA0iJgoURGVsZXRlQmVmb3JlUmVzcG9uc2USDgoGbG93ZXN0GAEgASgEIk8KE0VyYXNlUmVjb3Jkc1JlcXVlc3QSDAoEZnJvbRgBIAEoBBIKCgJ0bxgCIAEoBBILCgNsb2cYCiABKAkSEQoJcGFydGl0aW9uGBQgASgNIhYKFEVyYXNlUmVjb3Jkc1Jlc3BvbnNlIl0KEUxpc3RHcm91cHNSZXF1ZXN0Eg4KBnByZWZpeBgBIAEoCRISCgVhZnRlchgCIAEoCUgAiAEBEg0KBWxpbWl0GAMgASgNEgsKA2xvZxgKIAEoCUIICgZfYWZ0ZXIiTAoSTGlzdEdyb3Vwc1Jlc3BvbnNlEigKBmdyb3VwcxgBIAMoCzIYLmNsdXN0ZXIudjEuR3JvdXBTdW1tYXJ5EgwKBG1vcmUYAiABKAgixgEKDEdyb3VwU3VtbWFyeRIMCgRuYW1lGAEgASgJEg0KBXN0YXRlGAIgASgJEg8KB21lbWJlcnMYAyABKA0SEwoLbGFnX3JlY29yZHMYBCABKAQSDQoFb3duZXIYBSABKAkSEgoKc2l6ZV9ieXRlcxgGIAEoDRIjCgRraW5kGAcgASgOMhUuY2x1c3Rlci52MS5Hcm91cEtpbmQSFQoNd2FpdGluZ19sYW5lcxgIIAEoDRIUCgxkZWFkX3JlY29yZHMYCSABKAQiMQoSTGlzdFJlYWRlcnNSZXF1ZXN0Eg4KBnRvcGljcxgBIAMoCRILCgNsb2cYCiABKAkiUwoTTGlzdFJlYWRlcnNSZXNwb25zZRIoCgdyZWFkZXJzGAEgAygLMhcuY2x1c3Rlci52MS5Ub3BpY1JlYWRlchISCgppbmNvbXBsZXRlGAIgAygJImUKC1RvcGljUmVhZGVyEg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEiMKBGtpbmQYAyABKA4yFS5jbHVzdGVyLnYxLkdyb3VwS2luZBITCgtsYWdfcmVjb3JkcxgEIAEoBCIyChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkimAIKFURlc2NyaWJlR3JvdXBSZXNwb25zZRIMCgRuYW1lGAEgASgJEg0KBXN0YXRlGAIgASgJEhUKDXByb3RvY29sX3R5cGUYAyABKAkSEwoLbGFnX3JlY29yZHMYBCABKAQSKAoHbWVtYmVycxgFIAMoCzIXLmNsdXN0ZXIudjEuR3JvdXBNZW1iZXISLgoKcGFydGl0aW9ucxgGIAMoCzIaLmNsdXN0ZXIudjEuR3JvdXBQYXJ0aXRpb24SDwoHb21pdHRlZBgHIAEoDRIjCgRraW5kGAggASgOMhUuY2x1c3Rlci52MS5Hcm91cEtpbmQSJgoGdG9waWNzGAkgAygLMhYuY2x1c3Rlci52MS5Hcm91cFRvcGljIoACCgpHcm91cFRvcGljEg0KBXRvcGljGAEgASgJEiUKBW9yZGVyGAIgASgOMhYuY2x1c3Rlci52MS5Hcm91cE9yZGVyEg8KB3dvcmtlcnMYAyADKAkSEwoLbGFnX3JlY29yZHMYBCABKAQSFgoObGVhc2VkX3JlY29yZHMYBSABKAQSFQoNd2FpdGluZ19sYW5lcxgGIAEoDRISCgpkZWFkX3RvcGljGAcgASgJEhQKDGRlYWRfcmVjb3JkcxgIIAEoBBIXCg9za2lwcGVkX3JlY29yZHMYCSABKAQSJAoFbGFuZXMYCiADKAsyFS5jbHVzdGVyLnYxLkdyb3VwTGFuZSK0AQoJR3JvdXBMYW5lEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZvZmZzZXQYAiABKAQSEAoIcmVkcml2ZW4YAyABKAgSEwoGd29ya2VyGAQgASgJSACIAQESEAoIZmFpbHVyZXMYBSABKA0SEAoIZXhwaXJpZXMYBiABKA0SDwoHd2FpdF9tcxgHIAEoBBIOCgZhZ2VfbXMYCCABKAQSDQoFZXJyb3IYCSABKAlCCQoHX3dvcmtlciJrCgtHcm91cE1lbWJlchIKCgJpZBgBIAEoCRIYCgtpbnN0YW5jZV9pZBgCIAEoCUgAiAEBEhEKCWNsaWVudF9pZBgDIAEoCRITCgtjbGllbnRfaG9zdBgEIAEoCUIOCgxfaW5zdGFuY2VfaWQi0QEKDkdyb3VwUGFydGl0aW9uEg0KBXRvcGljGAEgASgJEhEKCXBhcnRpdGlvbhgCIAEoDRIWCgljb21taXR0ZWQYAyABKARIAIgBARILCgNlbmQYBCABKAQSGAoLbGFnX3JlY29yZHMYBSABKARIAYgBARITCgZtZW1iZXIYBiABKAlIAogBARIUCgdwcm9ibGVtGAcgASgJSAOIAQFCDAoKX2NvbW1pdHRlZEIOCgxfbGFnX3JlY29yZHNCCQoHX21lbWJlckIKCghfcHJvYmxlbSLqAQoRUmVzZXRHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSFgoJcGFydGl0aW9uGAMgASgNSAGIAQESLQoIcG9zaXRpb24YBCABKA4yGS5jbHVzdGVyLnYxLkdyb3VwUG9zaXRpb25IABIQCgZvZmZzZXQYBSABKARIABIWCgx0aW1lc3RhbXBfbXMYBiABKARIABIlCgVvcmRlchgHIAEoDjIWLmNsdXN0ZXIudjEuR3JvdXBPcmRlchILCgNsb2cYCiABKAlCBAoCdG9CDAoKX3BhcnRpdGlvbiJTChJSZXNldEdyb3VwUmVzcG9uc2USLgoKcGFydGl0aW9ucxgBIAMoCzIaLmNsdXN0ZXIudjEuUmVzZXRQYXJ0aXRpb24SDQoFdG9waWMYAiABKAkiXwoOUmVzZXRQYXJ0aXRpb24SEQoJcGFydGl0aW9uGAEgASgNEhcKCm9sZF9vZmZzZXQYAiABKARIAIgBARISCgpuZXdfb2Zmc2V0GAMgASgEQg0KC19vbGRfb2Zmc2V0IjAKEkRlbGV0ZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkiFQoTRGVsZXRlR3JvdXBSZXNwb25zZSJAChNSZWRyaXZlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEgsKA2xvZxgKIAEoCSI2ChRSZWRyaXZlR3JvdXBSZXNwb25zZRINCgV0b3BpYxgBIAEoCRIPCgdyZWNvcmRzGAIgASgEIpYBChFTa2lwUmVjb3JkUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYXJ0aXRpb24YAyABKA1IAIgBARITCgZvZmZzZXQYBCABKARIAYgBARIQCghyZWRyaXZlbhgFIAEoCBILCgNsb2cYCiABKAlCDAoKX3BhcnRpdGlvbkIJCgdfb2Zmc2V0IigKElNraXBSZWNvcmRSZXNwb25zZRISCgpkZWFkX3RvcGljGAEgASgJIkcKF0xpc3RUcmFuc2FjdGlvbnNSZXF1ZXN0EhAKCGluX3RvcGljGAEgASgJEg0KBWxpbWl0GAIgASgNEgsKA2xvZxgKIAEoCSJYChhMaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2USLQoMdHJhbnNhY3Rpb25zGAEgAygLMhcuY2x1c3Rlci52MS5UcmFuc2FjdGlvbhINCgV0b3RhbBgCIAEoDSKAAgoLVHJhbnNhY3Rpb24SGAoQdHJhbnNhY3Rpb25hbF9pZBgBIAEoCRINCgVvd25lchgCIAEoCRITCgtwcm9kdWNlcl9pZBgDIAEoBBIWCg5wcm9kdWNlcl9lcG9jaBgEIAEoDRITCgtmaXJzdF9pbmRleBgFIAEoBBIOCgZhZ2VfbXMYBiABKAQSEgoKdGltZW91dF9tcxgHIAEoDRITCgtoYXNfb2Zmc2V0cxgIIAEoCBIXCg9wYXJ0aXRpb25fY291bnQYCSABKA0SNAoKcGFydGl0aW9ucxgKIAMoCzIgLmNsdXN0ZXIudjEuVHJhbnNhY3Rpb25QYXJ0aXRpb24iTgoUVHJhbnNhY3Rpb25QYXJ0aXRpb24SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEhQKDGZpcnN0X29mZnNldBgDIAEoBCJVChdBYm9ydFRyYW5zYWN0aW9uUmVxdWVzdBIYChB0cmFuc2FjdGlvbmFsX2lkGAEgASgJEhMKC2ZpcnN0X2luZGV4GAIgASgEEgsKA2xvZxgKIAEoCSIrChhBYm9ydFRyYW5zYWN0aW9uUmVzcG9uc2USDwoHYWJvcnRlZBgBIAEoCCJrCg1CYWNrdXBSZXF1ZXN0EhEKB2JhcnJpZXIYASABKAhIABITCgljdXJzb3JfYXQYAiABKARIABInCgRwYWNrGAMgASgLMhcuY2x1c3Rlci52MS5CYWNrdXBSYW5nZUgAQgkKB3JlcXVlc3QiNQoLQmFja3VwUmFuZ2USEgoKZnJvbV9pbmRleBgBIAEoBBISCgpsYXN0X2luZGV4GAIgASgEIpcBCg5CYWNrdXBSZXNwb25zZRIoCgVzdGF0ZRgBIAEoCzIXLmNsdXN0ZXIudjEuQmFja3VwU3RhdGVIABIqCgZjdXJzb3IYAiABKAsyGC5jbHVzdGVyLnYxLkJhY2t1cEN1cnNvckgAEg8KBWNodW5rGAMgASgMSAASEgoIcGFja19lbmQYBCABKAhIAEIKCghyZXNwb25zZSJjCgtCYWNrdXBTdGF0ZRISCgpjbHVzdGVyX2lkGAEgASgJEhUKDWZlYXR1cmVfbGV2ZWwYAiABKA0SEwoLZmlyc3RfaW5kZXgYAyABKAQSFAoMY29tbWl0X2luZGV4GAQgASgEIlMKDEJhY2t1cEN1cnNvchINCgVpbmRleBgBIAEoBBIOCgZvZmZzZXQYAiABKAQSDAoEdGVybRgDIAEoBBIWCg5hcHBlbmRlZF9hdF9tcxgEIAEoBCpZCgpNZW1iZXJSb2xlEhsKF01FTUJFUl9ST0xFX1VOU1BFQ0lGSUVEEAASFQoRTUVNQkVSX1JPTEVfVk9URVIQARIXChNNRU1CRVJfUk9MRV9MRUFSTkVSEAIqnAEKDEFyY2hpdmVTdGF0ZRIdChlBUkNISVZFX1NUQVRFX1VOU1BFQ0lGSUVEEAASGQoVQVJDSElWRV9TVEFURV9TVEFOREJZEAESGwoXQVJDSElWRV9TVEFURV9BUkNISVZJTkcQAhIaChZBUkNISVZFX1NUQVRFX1JFVFJZSU5HEAMSGQoVQVJDSElWRV9TVEFURV9TVE9QUEVEEAQqVgoJR3JvdXBLaW5kEhoKFkdST1VQX0tJTkRfVU5TUEVDSUZJRUQQABIUChBHUk9VUF9LSU5EX0tBRktBEAESFwoTR1JPVVBfS0lORF9DT05TVU1FUhACKm8KCkdyb3VwT3JkZXISGwoXR1JPVVBfT1JERVJfVU5TUEVDSUZJRUQQABITCg9HUk9VUF9PUkRFUl9LRVkQARIZChVHUk9VUF9PUkRFUl9QQVJUSVRJT04QAhIUChBHUk9VUF9PUkRFUl9OT05FEAMqegoNR3JvdXBQb3NpdGlvbhIeChpHUk9VUF9QT1NJVElPTl9VTlNQRUNJRklFRBAAEhgKFEdST1VQX1BPU0lUSU9OX1NUQVJUEAESFgoSR1JPVVBfUE9TSVRJT05fRU5EEAISFwoTR1JPVVBfUE9TSVRJT05fTk9ORRADMskMCgdDbHVzdGVyEkoKCUdldFN0YXR1cxIcLmNsdXN0ZXIudjEuR2V0U3RhdHVzUmVxdWVzdBodLmNsdXN0ZXIudjEuR2V0U3RhdHVzUmVzcG9uc2UiABJlChJUcmFuc2ZlckxlYWRlcnNoaXASJS5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJi5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlIgASSgoJQWRkTWVtYmVyEhwuY2x1c3Rlci52MS5BZGRNZW1iZXJSZXF1ZXN0Gh0uY2x1c3Rlci52MS5BZGRNZW1iZXJSZXNwb25zZSIAElMKDFJlbW92ZU1lbWJlchIfLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBogLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVzcG9uc2UiABJQCgtDcmVhdGVUb3BpYxIeLmNsdXN0ZXIudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8uY2x1c3Rlci52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlIgASRwoIU2V0VG9waWMSGy5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdBocLmNsdXN0ZXIudjEuU2V0VG9waWNSZXNwb25zZSIAElAKC0RlbGV0ZVRvcGljEh4uY2x1c3Rlci52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5jbHVzdGVyLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2UiABJTCgxTZXRSZXRlbnRpb24SHy5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlcXVlc3QaIC5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlc3BvbnNlIgASUwoMRGVsZXRlQmVmb3JlEh8uY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXF1ZXN0GiAuY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXNwb25zZSIAElMKDEVyYXNlUmVjb3JkcxIfLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVxdWVzdBogLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVzcG9uc2UiABJNCgpMaXN0R3JvdXBzEh0uY2x1c3Rlci52MS5MaXN0R3JvdXBzUmVxdWVzdBoeLmNsdXN0ZXIudjEuTGlzdEdyb3Vwc1Jlc3BvbnNlIgASUAoLTGlzdFJlYWRlcnMSHi5jbHVzdGVyLnYxLkxpc3RSZWFkZXJzUmVxdWVzdBofLmNsdXN0ZXIudjEuTGlzdFJlYWRlcnNSZXNwb25zZSIAElYKDURlc2NyaWJlR3JvdXASIC5jbHVzdGVyLnYxLkRlc2NyaWJlR3JvdXBSZXF1ZXN0GiEuY2x1c3Rlci52MS5EZXNjcmliZUdyb3VwUmVzcG9uc2UiABJNCgpSZXNldEdyb3VwEh0uY2x1c3Rlci52MS5SZXNldEdyb3VwUmVxdWVzdBoeLmNsdXN0ZXIudjEuUmVzZXRHcm91cFJlc3BvbnNlIgASUAoLRGVsZXRlR3JvdXASHi5jbHVzdGVyLnYxLkRlbGV0ZUdyb3VwUmVxdWVzdBofLmNsdXN0ZXIudjEuRGVsZXRlR3JvdXBSZXNwb25zZSIAElMKDFJlZHJpdmVHcm91cBIfLmNsdXN0ZXIudjEuUmVkcml2ZUdyb3VwUmVxdWVzdBogLmNsdXN0ZXIudjEuUmVkcml2ZUdyb3VwUmVzcG9uc2UiABJNCgpTa2lwUmVjb3JkEh0uY2x1c3Rlci52MS5Ta2lwUmVjb3JkUmVxdWVzdBoeLmNsdXN0ZXIudjEuU2tpcFJlY29yZFJlc3BvbnNlIgASXwoQTGlzdFRyYW5zYWN0aW9ucxIjLmNsdXN0ZXIudjEuTGlzdFRyYW5zYWN0aW9uc1JlcXVlc3QaJC5jbHVzdGVyLnYxLkxpc3RUcmFuc2FjdGlvbnNSZXNwb25zZSIAEl8KEEFib3J0VHJhbnNhY3Rpb24SIy5jbHVzdGVyLnYxLkFib3J0VHJhbnNhY3Rpb25SZXF1ZXN0GiQuY2x1c3Rlci52MS5BYm9ydFRyYW5zYWN0aW9uUmVzcG9uc2UiADJQCgdCYWNrdXBzEkUKBkJhY2t1cBIZLmNsdXN0ZXIudjEuQmFja3VwUmVxdWVzdBoaLmNsdXN0ZXIudjEuQmFja3VwUmVzcG9uc2UiACgBMAFiBnByb3RvMw");
+  fileDesc("ChhjbHVzdGVyL3YxL2NsdXN0ZXIucHJvdG8SCmNsdXN0ZXIudjEiyQEKBk1lbWJlchIMCgRuYW1lGAEgASgJEhEKCWlzX2xlYWRlchgEIAEoCBIQCghycGNfYWRkchgFIAEoCRISCgpyZXBsaWNhX2lkGAIgASgEEiQKBHJvbGUYAyABKA4yFi5jbHVzdGVyLnYxLk1lbWJlclJvbGUSGgoNbWF0Y2hlZF9pbmRleBgGIAEoBEgAiAEBEhYKCXNpbGVudF9tcxgHIAEoBEgBiAEBQhAKDl9tYXRjaGVkX2luZGV4QgwKCl9zaWxlbnRfbXMiOgoJUmV0ZW50aW9uEhcKD3JldGVudGlvbl9ieXRlcxgBIAEoBBIUCgxyZXRlbnRpb25fbXMYAiABKAQiHwoQR2V0U3RhdHVzUmVxdWVzdBILCgNsb2cYCiABKAkiiwMKEUdldFN0YXR1c1Jlc3BvbnNlEhQKDGNsdXN0ZXJfbmFtZRgBIAEoCRISCgpjbHVzdGVyX2lkGAIgASgJEhMKC2Fuc3dlcmVkX2J5GAMgASgJEg4KBmxlYWRlchgEIAEoCRIPCgdkYW1hZ2VkGAsgASgIEgwKBHRlcm0YBSABKAQSFAoMY29tbWl0X2luZGV4GAYgASgEEhIKCmxhc3RfaW5kZXgYByABKAQSDgoGbG93ZXN0GAggASgEEgwKBG5leHQYCSABKAQSKAoJcmV0ZW50aW9uGAogASgLMhUuY2x1c3Rlci52MS5SZXRlbnRpb24SIwoHbWVtYmVycxgMIAMoCzISLmNsdXN0ZXIudjEuTWVtYmVyEiQKB2FyY2hpdmUYDiABKAsyEy5jbHVzdGVyLnYxLkFyY2hpdmUSJQoId2FybmluZ3MYFCADKAsyEy5jbHVzdGVyLnYxLldhcm5pbmcSJAoHc3RvcmFnZRgNIAEoCzITLmNsdXN0ZXIudjEuU3RvcmFnZSKNAQoHQXJjaGl2ZRIQCghsb2NhdGlvbhgBIAEoCRInCgVzdGF0ZRgCIAEoDjIYLmNsdXN0ZXIudjEuQXJjaGl2ZVN0YXRlEhYKDmFyY2hpdmVkX2luZGV4GAMgASgEEhMKBmxhZ19tcxgEIAEoBEgAiAEBEg8KB3Byb2JsZW0YBSABKAlCCQoHX2xhZ19tcyJKCgdXYXJuaW5nEgwKBGNvZGUYASABKAkSEAoIY3JpdGljYWwYAiABKAgSDwoHbWVzc2FnZRgDIAEoCRIOCgZhZHZpY2UYBCABKAkiYAoHU3RvcmFnZRIOCgZ0b3BpY3MYASABKA0SEgoKcGFydGl0aW9ucxgCIAEoDRISCgpzaXplX2J5dGVzGAMgASgEEh0KFXJldGVudGlvbl90b3RhbF9ieXRlcxgEIAEoBCIYChZHZXRTZXJ2ZXJTdGF0dXNSZXF1ZXN0IrEDCgxTZXJ2ZXJTdGF0dXMSFAoMY2x1c3Rlcl9uYW1lGAEgASgJEhIKCmNsdXN0ZXJfaWQYAiABKAkSDgoGc2VydmVyGAMgASgJEg8KB3ZlcnNpb24YBCABKAkSEQoJdXB0aW1lX21zGAUgASgEEhMKBmxlYWRlchgGIAEoCUgAiAEBEgwKBHRlcm0YByABKAQSFAoMY29tbWl0X2luZGV4GAggASgEEikKB21lbWJlcnMYCSADKAsyGC5jbHVzdGVyLnYxLk1lbWJlclN0YXR1cxIOCgZ0b3BpY3MYCiABKA0SEgoKcGFydGl0aW9ucxgLIAEoDRIkCgRkaXNrGAwgASgLMhYuY2x1c3Rlci52MS5EaXNrU3RhdHVzEiwKCGFjdGl2aXR5GA0gASgLMhouY2x1c3Rlci52MS5TZXJ2ZXJBY3Rpdml0eRIpCgdhcmNoaXZlGA4gASgLMhMuY2x1c3Rlci52MS5BcmNoaXZlSAGIAQESJQoId2FybmluZ3MYDyADKAsyEy5jbHVzdGVyLnYxLldhcm5pbmdCCQoHX2xlYWRlckIKCghfYXJjaGl2ZSLAAQoMTWVtYmVyU3RhdHVzEgwKBG5hbWUYASABKAkSJAoEcm9sZRgCIAEoDjIWLmNsdXN0ZXIudjEuTWVtYmVyUm9sZRIRCglpc19sZWFkZXIYAyABKAgSEwoLcnBjX2FkZHJlc3MYBCABKAkSGwoOYmVoaW5kX2VudHJpZXMYBSABKARIAIgBARIWCglzaWxlbnRfbXMYBiABKAFIAYgBAUIRCg9fYmVoaW5kX2VudHJpZXNCDAoKX3NpbGVudF9tcyJKCgpEaXNrU3RhdHVzEhEKCWxvZ19ieXRlcxgBIAEoBBISCgpmcmVlX2J5dGVzGAIgASgEEhUKDXJlc2VydmVfYnl0ZXMYAyABKAQivAEKDlNlcnZlckFjdGl2aXR5EhgKEGFwcGVuZGVkX3JlY29yZHMYASABKAQSFgoOYXBwZW5kZWRfYnl0ZXMYAiABKAQSFAoMcmVhZF9yZWNvcmRzGAMgASgEEjIKDmFwcGVuZF9sYXRlbmN5GAQgASgLMhouY2x1c3Rlci52MS5EdXJhdGlvbkNvdW50cxIuCgpmc3luY190aW1lGAUgASgLMhouY2x1c3Rlci52MS5EdXJhdGlvbkNvdW50cyIzCg5EdXJhdGlvbkNvdW50cxIRCglib3VuZHNfbXMYASADKAESDgoGY291bnRzGAIgAygEIicKFUdldFBlcm1pc3Npb25zUmVxdWVzdBIOCgZ0b3BpY3MYASADKAkiegoRQ2xpZW50UGVybWlzc2lvbnMSDwoHc3ViamVjdBgBIAEoCRIPCgdtb25pdG9yGAIgASgIEhUKDWNyZWF0ZV90b3BpY3MYAyABKAgSLAoGdG9waWNzGAQgAygLMhwuY2x1c3Rlci52MS5Ub3BpY1Blcm1pc3Npb25zIm4KEFRvcGljUGVybWlzc2lvbnMSDQoFdG9waWMYASABKAkSDwoHcHJvZHVjZRgCIAEoCBIPCgdjb25zdW1lGAMgASgIEhIKCmFkbWluaXN0ZXIYBCABKAgSFQoNY2hhbmdlX2dyb3VwcxgFIAEoCCI0ChlUcmFuc2ZlckxlYWRlcnNoaXBSZXF1ZXN0EgoKAnRvGAEgASgJEgsKA2xvZxgKIAEoCSIsChpUcmFuc2ZlckxlYWRlcnNoaXBSZXNwb25zZRIOCgZsZWFkZXIYASABKAkiLQoQQWRkTWVtYmVyUmVxdWVzdBIMCgRuYW1lGAEgASgJEgsKA2xvZxgKIAEoCSI3ChFBZGRNZW1iZXJSZXNwb25zZRIiCgZtZW1iZXIYASABKAsyEi5jbHVzdGVyLnYxLk1lbWJlciI/ChNSZW1vdmVNZW1iZXJSZXF1ZXN0EgwKBG5hbWUYASABKAkSDQoFZm9yY2UYAiABKAgSCwoDbG9nGAogASgJIhYKFFJlbW92ZU1lbWJlclJlc3BvbnNlIkUKFUdldFRvcGljVG90YWxzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSDQoFYWZ0ZXIYAiABKAkSDQoFbGltaXQYAyABKAQiSAoPVG9waWNUb3RhbHNQYWdlEicKBnRvcGljcxgBIAMoCzIXLmNsdXN0ZXIudjEuVG9waWNUb3RhbHMSDAoEbW9yZRgCIAEoCCK+AgoLVG9waWNUb3RhbHMSDAoEbmFtZRgBIAEoCRIKCgJpZBgCIAEoCRI3CghzZXR0aW5ncxgDIAMoCzIlLmNsdXN0ZXIudjEuVG9waWNUb3RhbHMuU2V0dGluZ3NFbnRyeRIvCgpjb21wYWN0aW9uGAQgASgOMhsuY2x1c3Rlci52MS5Db21wYWN0aW9uU3RhdGUSEwoLaXNfaW50ZXJuYWwYBSABKAgSEgoKcGFydGl0aW9ucxgGIAEoDRIPCgdyZWNvcmRzGAcgASgEEhgKEGFwcGVuZGVkX3JlY29yZHMYCCABKAQSFwoKc2l6ZV9ieXRlcxgJIAEoBEgAiAEBGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4AUINCgtfc2l6ZV9ieXRlcyK0AQoSQ3JlYXRlVG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSEgoKcGFydGl0aW9ucxgCIAEoDRI+CghzZXR0aW5ncxgDIAMoCzIsLmNsdXN0ZXIudjEuQ3JlYXRlVG9waWNSZXF1ZXN0LlNldHRpbmdzRW50cnkSCwoDbG9nGAogASgJGi8KDVNldHRpbmdzRW50cnkSCwoDa2V5GAEgASgJEg0KBXZhbHVlGAIgASgJOgI4ASIVChNDcmVhdGVUb3BpY1Jlc3BvbnNlIq4BCg9TZXRUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCRISCgpwYXJ0aXRpb25zGAIgASgNEjsKCHNldHRpbmdzGAMgAygLMikuY2x1c3Rlci52MS5TZXRUb3BpY1JlcXVlc3QuU2V0dGluZ3NFbnRyeRILCgNsb2cYCiABKAkaLwoNU2V0dGluZ3NFbnRyeRILCgNrZXkYASABKAkSDQoFdmFsdWUYAiABKAk6AjgBIhIKEFNldFRvcGljUmVzcG9uc2UiRAoSRGVsZXRlVG9waWNSZXF1ZXN0EgwKBG5hbWUYASABKAkSEwoLdG9waWNfZXBvY2gYAiABKAQSCwoDbG9nGAogASgJIhUKE0RlbGV0ZVRvcGljUmVzcG9uc2UiJAoUVHJ1bmNhdGVUb3BpY1JlcXVlc3QSDAoEbmFtZRgBIAEoCSJECg5UcnVuY2F0ZWRUb3BpYxIyCgpwYXJ0aXRpb25zGAEgAygLMh4uY2x1c3Rlci52MS5UcnVuY2F0ZWRQYXJ0aXRpb24iNwoSVHJ1bmNhdGVkUGFydGl0aW9uEhEKCXBhcnRpdGlvbhgBIAEoDRIOCgZsb3dlc3QYAiABKAQigAEKE1NldFJldGVudGlvblJlcXVlc3QSHAoPcmV0ZW50aW9uX2J5dGVzGAEgASgESACIAQESGQoMcmV0ZW50aW9uX21zGAIgASgESAGIAQESCwoDbG9nGAogASgJQhIKEF9yZXRlbnRpb25fYnl0ZXNCDwoNX3JldGVudGlvbl9tcyJAChRTZXRSZXRlbnRpb25SZXNwb25zZRIoCglyZXRlbnRpb24YASABKAsyFS5jbHVzdGVyLnYxLlJldGVudGlvbiJFChNEZWxldGVCZWZvcmVSZXF1ZXN0Eg4KBm9mZnNldBgBIAEoBBILCgNsb2cYCiABKAkSEQoJcGFydGl0aW9uGBQgASgNIiYKFERlbGV0ZUJlZm9yZVJlc3BvbnNlEg4KBmxvd2VzdBgBIAEoBCJPChNFcmFzZVJlY29yZHNSZXF1ZXN0EgwKBGZyb20YASABKAQSCgoCdG8YAiABKAQSCwoDbG9nGAogASgJEhEKCXBhcnRpdGlvbhgUIAEoDSJSChRFcmFzZVJlY29yZHNSZXNwb25zZRISCgp0b21ic3RvbmVzGAEgASgNEhIKCm1heV9yZXZpdmUYAiABKAgSEgoKaW5jb21wbGV0ZRgDIAMoCSI4Cg9FcmFzZUtleVJlcXVlc3QSEAoDa2V5GAEgASgMSACIAQESCwoDbG9nGAogASgJQgYKBF9rZXkiZgoQRXJhc2VLZXlSZXNwb25zZRIPCgdyZWNvcmRzGAEgASgEEhQKDGRlYWRfbGV0dGVycxgCIAEoBBIXCg9yZW1vdmVkX3JlY29yZHMYAyABKAQSEgoKaW5jb21wbGV0ZRgEIAMoCSJdChFMaXN0R3JvdXBzUmVxdWVzdBIOCgZwcmVmaXgYASABKAkSEgoFYWZ0ZXIYAiABKAlIAIgBARINCgVsaW1pdBgDIAEoDRILCgNsb2cYCiABKAlCCAoGX2FmdGVyIm4KEkxpc3RHcm91cHNSZXNwb25zZRIoCgZncm91cHMYASADKAsyGC5jbHVzdGVyLnYxLkdyb3VwU3VtbWFyeRIMCgRtb3JlGAIgASgIEhQKB3Byb2JsZW0YAyABKAlIAIgBAUIKCghfcHJvYmxlbSLGAQoMR3JvdXBTdW1tYXJ5EgwKBG5hbWUYASABKAkSIwoEa2luZBgHIAEoDjIVLmNsdXN0ZXIudjEuR3JvdXBLaW5kEg0KBXN0YXRlGAIgASgJEg8KB21lbWJlcnMYAyABKA0SEwoLbGFnX3JlY29yZHMYBCABKAQSDQoFb3duZXIYBSABKAkSEgoKc2l6ZV9ieXRlcxgGIAEoDRIVCg13YWl0aW5nX2xhbmVzGAggASgNEhQKDGRlYWRfcmVjb3JkcxgJIAEoBCIxChJMaXN0UmVhZGVyc1JlcXVlc3QSDgoGdG9waWNzGAEgAygJEgsKA2xvZxgKIAEoCSJ1ChNMaXN0UmVhZGVyc1Jlc3BvbnNlEigKB3JlYWRlcnMYASADKAsyFy5jbHVzdGVyLnYxLlRvcGljUmVhZGVyEhIKCmluY29tcGxldGUYAiADKAkSFAoHcHJvYmxlbRgDIAEoCUgAiAEBQgoKCF9wcm9ibGVtImUKC1RvcGljUmVhZGVyEg0KBXRvcGljGAEgASgJEg0KBWdyb3VwGAIgASgJEiMKBGtpbmQYAyABKA4yFS5jbHVzdGVyLnYxLkdyb3VwS2luZBITCgtsYWdfcmVjb3JkcxgEIAEoBCIyChREZXNjcmliZUdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRILCgNsb2cYCiABKAkimAIKFURlc2NyaWJlR3JvdXBSZXNwb25zZRIMCgRuYW1lGAEgASgJEiMKBGtpbmQYCCABKA4yFS5jbHVzdGVyLnYxLkdyb3VwS2luZBINCgVzdGF0ZRgCIAEoCRIVCg1wcm90b2NvbF90eXBlGAMgASgJEhMKC2xhZ19yZWNvcmRzGAQgASgEEigKB21lbWJlcnMYBSADKAsyFy5jbHVzdGVyLnYxLkdyb3VwTWVtYmVyEiYKBnRvcGljcxgJIAMoCzIWLmNsdXN0ZXIudjEuR3JvdXBUb3BpYxIuCgpwYXJ0aXRpb25zGAYgAygLMhouY2x1c3Rlci52MS5Hcm91cFBhcnRpdGlvbhIPCgdvbWl0dGVkGAcgASgNIqwCCgpHcm91cFRvcGljEg0KBXRvcGljGAEgASgJEiUKBW9yZGVyGAIgASgOMhYuY2x1c3Rlci52MS5Hcm91cE9yZGVyEg8KB3dvcmtlcnMYAyADKAkSEwoLbGFnX3JlY29yZHMYBCABKAQSFgoObGVhc2VkX3JlY29yZHMYBSABKAQSFQoNd2FpdGluZ19sYW5lcxgGIAEoDRISCgpkZWFkX3RvcGljGAcgASgJEhQKDGRlYWRfcmVjb3JkcxgIIAEoBBIZCgxkZWFkX2tlcHRfbXMYCyABKARIAIgBARIXCg9za2lwcGVkX3JlY29yZHMYCSABKAQSJAoFbGFuZXMYCiADKAsyFS5jbHVzdGVyLnYxLkdyb3VwTGFuZUIPCg1fZGVhZF9rZXB0X21zIrQBCglHcm91cExhbmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBm9mZnNldBgCIAEoBBIQCghyZWRyaXZlbhgDIAEoCBITCgZ3b3JrZXIYBCABKAlIAIgBARIQCghmYWlsdXJlcxgFIAEoDRIQCghleHBpcmllcxgGIAEoDRIPCgd3YWl0X21zGAcgASgEEg4KBmFnZV9tcxgIIAEoBBINCgVlcnJvchgJIAEoCUIJCgdfd29ya2VyImsKC0dyb3VwTWVtYmVyEgoKAmlkGAEgASgJEhgKC2luc3RhbmNlX2lkGAIgASgJSACIAQESEQoJY2xpZW50X2lkGAMgASgJEhMKC2NsaWVudF9ob3N0GAQgASgJQg4KDF9pbnN0YW5jZV9pZCLRAQoOR3JvdXBQYXJ0aXRpb24SDQoFdG9waWMYASABKAkSEQoJcGFydGl0aW9uGAIgASgNEhYKCWNvbW1pdHRlZBgDIAEoBEgAiAEBEgsKA2VuZBgEIAEoBBIYCgtsYWdfcmVjb3JkcxgFIAEoBEgBiAEBEhMKBm1lbWJlchgGIAEoCUgCiAEBEhQKB3Byb2JsZW0YByABKAlIA4gBAUIMCgpfY29tbWl0dGVkQg4KDF9sYWdfcmVjb3Jkc0IJCgdfbWVtYmVyQgoKCF9wcm9ibGVtIuoBChFSZXNldEdyb3VwUmVxdWVzdBINCgVncm91cBgBIAEoCRINCgV0b3BpYxgCIAEoCRIWCglwYXJ0aXRpb24YAyABKA1IAYgBARItCghwb3NpdGlvbhgEIAEoDjIZLmNsdXN0ZXIudjEuR3JvdXBQb3NpdGlvbkgAEhAKBm9mZnNldBgFIAEoBEgAEhYKDHRpbWVzdGFtcF9tcxgGIAEoBEgAEiUKBW9yZGVyGAcgASgOMhYuY2x1c3Rlci52MS5Hcm91cE9yZGVyEgsKA2xvZxgKIAEoCUIECgJ0b0IMCgpfcGFydGl0aW9uIlMKElJlc2V0R3JvdXBSZXNwb25zZRIuCgpwYXJ0aXRpb25zGAEgAygLMhouY2x1c3Rlci52MS5SZXNldFBhcnRpdGlvbhINCgV0b3BpYxgCIAEoCSJfCg5SZXNldFBhcnRpdGlvbhIRCglwYXJ0aXRpb24YASABKA0SFwoKb2xkX29mZnNldBgCIAEoBEgAiAEBEhIKCm5ld19vZmZzZXQYAyABKARCDQoLX29sZF9vZmZzZXQiMAoSRGVsZXRlR3JvdXBSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEgsKA2xvZxgKIAEoCSIVChNEZWxldGVHcm91cFJlc3BvbnNlIkAKE1JlZHJpdmVHcm91cFJlcXVlc3QSDQoFZ3JvdXAYASABKAkSDQoFdG9waWMYAiABKAkSCwoDbG9nGAogASgJIjYKFFJlZHJpdmVHcm91cFJlc3BvbnNlEg0KBXRvcGljGAEgASgJEg8KB3JlY29yZHMYAiABKAQilgEKEVNraXBSZWNvcmRSZXF1ZXN0Eg0KBWdyb3VwGAEgASgJEg0KBXRvcGljGAIgASgJEhYKCXBhcnRpdGlvbhgDIAEoDUgAiAEBEhMKBm9mZnNldBgEIAEoBEgBiAEBEhAKCHJlZHJpdmVuGAUgASgIEgsKA2xvZxgKIAEoCUIMCgpfcGFydGl0aW9uQgkKB19vZmZzZXQiKAoSU2tpcFJlY29yZFJlc3BvbnNlEhIKCmRlYWRfdG9waWMYASABKAkiRwoXTGlzdFRyYW5zYWN0aW9uc1JlcXVlc3QSEAoIaW5fdG9waWMYASABKAkSDQoFbGltaXQYAiABKA0SCwoDbG9nGAogASgJIlgKGExpc3RUcmFuc2FjdGlvbnNSZXNwb25zZRItCgx0cmFuc2FjdGlvbnMYASADKAsyFy5jbHVzdGVyLnYxLlRyYW5zYWN0aW9uEg0KBXRvdGFsGAIgASgNIoACCgtUcmFuc2FjdGlvbhIYChB0cmFuc2FjdGlvbmFsX2lkGAEgASgJEg0KBW93bmVyGAIgASgJEhMKC3Byb2R1Y2VyX2lkGAMgASgEEhYKDnByb2R1Y2VyX2Vwb2NoGAQgASgNEhMKC2ZpcnN0X2luZGV4GAUgASgEEg4KBmFnZV9tcxgGIAEoBBISCgp0aW1lb3V0X21zGAcgASgNEhMKC2hhc19vZmZzZXRzGAggASgIEhcKD3BhcnRpdGlvbl9jb3VudBgJIAEoDRI0CgpwYXJ0aXRpb25zGAogAygLMiAuY2x1c3Rlci52MS5UcmFuc2FjdGlvblBhcnRpdGlvbiJOChRUcmFuc2FjdGlvblBhcnRpdGlvbhINCgV0b3BpYxgBIAEoCRIRCglwYXJ0aXRpb24YAiABKA0SFAoMZmlyc3Rfb2Zmc2V0GAMgASgEIlUKF0Fib3J0VHJhbnNhY3Rpb25SZXF1ZXN0EhgKEHRyYW5zYWN0aW9uYWxfaWQYASABKAkSEwoLZmlyc3RfaW5kZXgYAiABKAQSCwoDbG9nGAogASgJIisKGEFib3J0VHJhbnNhY3Rpb25SZXNwb25zZRIPCgdhYm9ydGVkGAEgASgIImsKDUJhY2t1cFJlcXVlc3QSEQoHYmFycmllchgBIAEoCEgAEhMKCWN1cnNvcl9hdBgCIAEoBEgAEicKBHBhY2sYAyABKAsyFy5jbHVzdGVyLnYxLkJhY2t1cFJhbmdlSABCCQoHcmVxdWVzdCI1CgtCYWNrdXBSYW5nZRISCgpmcm9tX2luZGV4GAEgASgEEhIKCmxhc3RfaW5kZXgYAiABKAQilwEKDkJhY2t1cFJlc3BvbnNlEigKBXN0YXRlGAEgASgLMhcuY2x1c3Rlci52MS5CYWNrdXBTdGF0ZUgAEioKBmN1cnNvchgCIAEoCzIYLmNsdXN0ZXIudjEuQmFja3VwQ3Vyc29ySAASDwoFY2h1bmsYAyABKAxIABISCghwYWNrX2VuZBgEIAEoCEgAQgoKCHJlc3BvbnNlImMKC0JhY2t1cFN0YXRlEhIKCmNsdXN0ZXJfaWQYASABKAkSFQoNZmVhdHVyZV9sZXZlbBgCIAEoDRITCgtmaXJzdF9pbmRleBgDIAEoBBIUCgxjb21taXRfaW5kZXgYBCABKAQiUwoMQmFja3VwQ3Vyc29yEg0KBWluZGV4GAEgASgEEg4KBm9mZnNldBgCIAEoBBIMCgR0ZXJtGAMgASgEEhYKDmFwcGVuZGVkX2F0X21zGAQgASgEKlkKCk1lbWJlclJvbGUSGwoXTUVNQkVSX1JPTEVfVU5TUEVDSUZJRUQQABIVChFNRU1CRVJfUk9MRV9WT1RFUhABEhcKE01FTUJFUl9ST0xFX0xFQVJORVIQAiqcAQoMQXJjaGl2ZVN0YXRlEh0KGUFSQ0hJVkVfU1RBVEVfVU5TUEVDSUZJRUQQABIZChVBUkNISVZFX1NUQVRFX1NUQU5EQlkQARIbChdBUkNISVZFX1NUQVRFX0FSQ0hJVklORxACEhoKFkFSQ0hJVkVfU1RBVEVfUkVUUllJTkcQAxIZChVBUkNISVZFX1NUQVRFX1NUT1BQRUQQBCpwCg9Db21wYWN0aW9uU3RhdGUSIAocQ09NUEFDVElPTl9TVEFURV9VTlNQRUNJRklFRBAAEhwKGENPTVBBQ1RJT05fU1RBVEVfRU5BQkxFRBABEh0KGUNPTVBBQ1RJT05fU1RBVEVfRElTQUJMRUQQAipWCglHcm91cEtpbmQSGgoWR1JPVVBfS0lORF9VTlNQRUNJRklFRBAAEhQKEEdST1VQX0tJTkRfS0FGS0EQARIXChNHUk9VUF9LSU5EX0NPTlNVTUVSEAIqbwoKR3JvdXBPcmRlchIbChdHUk9VUF9PUkRFUl9VTlNQRUNJRklFRBAAEhMKD0dST1VQX09SREVSX0tFWRABEhkKFUdST1VQX09SREVSX1BBUlRJVElPThACEhQKEEdST1VQX09SREVSX05PTkUQAyp6Cg1Hcm91cFBvc2l0aW9uEh4KGkdST1VQX1BPU0lUSU9OX1VOU1BFQ0lGSUVEEAASGAoUR1JPVVBfUE9TSVRJT05fU1RBUlQQARIWChJHUk9VUF9QT1NJVElPTl9FTkQQAhIXChNHUk9VUF9QT1NJVElPTl9OT05FEAMy4A8KB0NsdXN0ZXISSgoJR2V0U3RhdHVzEhwuY2x1c3Rlci52MS5HZXRTdGF0dXNSZXF1ZXN0Gh0uY2x1c3Rlci52MS5HZXRTdGF0dXNSZXNwb25zZSIAElEKD0dldFNlcnZlclN0YXR1cxIiLmNsdXN0ZXIudjEuR2V0U2VydmVyU3RhdHVzUmVxdWVzdBoYLmNsdXN0ZXIudjEuU2VydmVyU3RhdHVzIgASVAoOR2V0UGVybWlzc2lvbnMSIS5jbHVzdGVyLnYxLkdldFBlcm1pc3Npb25zUmVxdWVzdBodLmNsdXN0ZXIudjEuQ2xpZW50UGVybWlzc2lvbnMiABJlChJUcmFuc2ZlckxlYWRlcnNoaXASJS5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlcXVlc3QaJi5jbHVzdGVyLnYxLlRyYW5zZmVyTGVhZGVyc2hpcFJlc3BvbnNlIgASSgoJQWRkTWVtYmVyEhwuY2x1c3Rlci52MS5BZGRNZW1iZXJSZXF1ZXN0Gh0uY2x1c3Rlci52MS5BZGRNZW1iZXJSZXNwb25zZSIAElMKDFJlbW92ZU1lbWJlchIfLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVxdWVzdBogLmNsdXN0ZXIudjEuUmVtb3ZlTWVtYmVyUmVzcG9uc2UiABJSCg5HZXRUb3BpY1RvdGFscxIhLmNsdXN0ZXIudjEuR2V0VG9waWNUb3RhbHNSZXF1ZXN0GhsuY2x1c3Rlci52MS5Ub3BpY1RvdGFsc1BhZ2UiABJQCgtDcmVhdGVUb3BpYxIeLmNsdXN0ZXIudjEuQ3JlYXRlVG9waWNSZXF1ZXN0Gh8uY2x1c3Rlci52MS5DcmVhdGVUb3BpY1Jlc3BvbnNlIgASRwoIU2V0VG9waWMSGy5jbHVzdGVyLnYxLlNldFRvcGljUmVxdWVzdBocLmNsdXN0ZXIudjEuU2V0VG9waWNSZXNwb25zZSIAElAKC0RlbGV0ZVRvcGljEh4uY2x1c3Rlci52MS5EZWxldGVUb3BpY1JlcXVlc3QaHy5jbHVzdGVyLnYxLkRlbGV0ZVRvcGljUmVzcG9uc2UiABJPCg1UcnVuY2F0ZVRvcGljEiAuY2x1c3Rlci52MS5UcnVuY2F0ZVRvcGljUmVxdWVzdBoaLmNsdXN0ZXIudjEuVHJ1bmNhdGVkVG9waWMiABJTCgxTZXRSZXRlbnRpb24SHy5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlcXVlc3QaIC5jbHVzdGVyLnYxLlNldFJldGVudGlvblJlc3BvbnNlIgASUwoMRGVsZXRlQmVmb3JlEh8uY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXF1ZXN0GiAuY2x1c3Rlci52MS5EZWxldGVCZWZvcmVSZXNwb25zZSIAElMKDEVyYXNlUmVjb3JkcxIfLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVxdWVzdBogLmNsdXN0ZXIudjEuRXJhc2VSZWNvcmRzUmVzcG9uc2UiABJHCghFcmFzZUtleRIbLmNsdXN0ZXIudjEuRXJhc2VLZXlSZXF1ZXN0GhwuY2x1c3Rlci52MS5FcmFzZUtleVJlc3BvbnNlIgASTQoKTGlzdEdyb3VwcxIdLmNsdXN0ZXIudjEuTGlzdEdyb3Vwc1JlcXVlc3QaHi5jbHVzdGVyLnYxLkxpc3RHcm91cHNSZXNwb25zZSIAElAKC0xpc3RSZWFkZXJzEh4uY2x1c3Rlci52MS5MaXN0UmVhZGVyc1JlcXVlc3QaHy5jbHVzdGVyLnYxLkxpc3RSZWFkZXJzUmVzcG9uc2UiABJWCg1EZXNjcmliZUdyb3VwEiAuY2x1c3Rlci52MS5EZXNjcmliZUdyb3VwUmVxdWVzdBohLmNsdXN0ZXIudjEuRGVzY3JpYmVHcm91cFJlc3BvbnNlIgASTQoKUmVzZXRHcm91cBIdLmNsdXN0ZXIudjEuUmVzZXRHcm91cFJlcXVlc3QaHi5jbHVzdGVyLnYxLlJlc2V0R3JvdXBSZXNwb25zZSIAElAKC0RlbGV0ZUdyb3VwEh4uY2x1c3Rlci52MS5EZWxldGVHcm91cFJlcXVlc3QaHy5jbHVzdGVyLnYxLkRlbGV0ZUdyb3VwUmVzcG9uc2UiABJTCgxSZWRyaXZlR3JvdXASHy5jbHVzdGVyLnYxLlJlZHJpdmVHcm91cFJlcXVlc3QaIC5jbHVzdGVyLnYxLlJlZHJpdmVHcm91cFJlc3BvbnNlIgASTQoKU2tpcFJlY29yZBIdLmNsdXN0ZXIudjEuU2tpcFJlY29yZFJlcXVlc3QaHi5jbHVzdGVyLnYxLlNraXBSZWNvcmRSZXNwb25zZSIAEl8KEExpc3RUcmFuc2FjdGlvbnMSIy5jbHVzdGVyLnYxLkxpc3RUcmFuc2FjdGlvbnNSZXF1ZXN0GiQuY2x1c3Rlci52MS5MaXN0VHJhbnNhY3Rpb25zUmVzcG9uc2UiABJfChBBYm9ydFRyYW5zYWN0aW9uEiMuY2x1c3Rlci52MS5BYm9ydFRyYW5zYWN0aW9uUmVxdWVzdBokLmNsdXN0ZXIudjEuQWJvcnRUcmFuc2FjdGlvblJlc3BvbnNlIgAyUAoHQmFja3VwcxJFCgZCYWNrdXASGS5jbHVzdGVyLnYxLkJhY2t1cFJlcXVlc3QaGi5jbHVzdGVyLnYxLkJhY2t1cFJlc3BvbnNlIgAoATABYgZwcm90bzM");
 
 /**
  * @generated from message cluster.v1.Member
@@ -26,16 +30,6 @@ export type Member = Message<"cluster.v1.Member"> & {
   name: string;
 
   /**
-   * @generated from field: uint64 replica_id = 2;
-   */
-  replicaId: bigint;
-
-  /**
-   * @generated from field: cluster.v1.MemberRole role = 3;
-   */
-  role: MemberRole;
-
-  /**
    * @generated from field: bool is_leader = 4;
    */
   isLeader: boolean;
@@ -44,6 +38,16 @@ export type Member = Message<"cluster.v1.Member"> & {
    * @generated from field: string rpc_addr = 5;
    */
   rpcAddr: string;
+
+  /**
+   * @generated from field: uint64 replica_id = 2;
+   */
+  replicaId: bigint;
+
+  /**
+   * @generated from field: cluster.v1.MemberRole role = 3;
+   */
+  role: MemberRole;
 
   /**
    * The last index that the member is known to have. Only the leader knows it for other members.
@@ -139,6 +143,13 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
   leader: string;
 
   /**
+   * The answering server has lost data and is being repaired.
+   *
+   * @generated from field: bool damaged = 11;
+   */
+  damaged: boolean;
+
+  /**
    * @generated from field: uint64 term = 5;
    */
   term: bigint;
@@ -171,23 +182,9 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
   retention?: Retention | undefined;
 
   /**
-   * The answering server has lost data and is being repaired.
-   *
-   * @generated from field: bool damaged = 11;
-   */
-  damaged: boolean;
-
-  /**
    * @generated from field: repeated cluster.v1.Member members = 12;
    */
   members: Member[];
-
-  /**
-   * Absent if the answering server is of release 0.2.0 or earlier.
-   *
-   * @generated from field: cluster.v1.Storage storage = 13;
-   */
-  storage?: Storage | undefined;
 
   /**
    * Absent if the answering server has no continuous archive.
@@ -202,6 +199,13 @@ export type GetStatusResponse = Message<"cluster.v1.GetStatusResponse"> & {
    * @generated from field: repeated cluster.v1.Warning warnings = 20;
    */
   warnings: Warning[];
+
+  /**
+   * Absent if the answering server is of release 0.2.0 or earlier.
+   *
+   * @generated from field: cluster.v1.Storage storage = 13;
+   */
+  storage?: Storage | undefined;
 };
 
 /**
@@ -218,11 +222,15 @@ export const GetStatusResponseSchema: GenMessage<GetStatusResponse> = /*@__PURE_
  */
 export type Archive = Message<"cluster.v1.Archive"> & {
   /**
+   * Without credentials.
+   *
    * @generated from field: string location = 1;
    */
   location: string;
 
   /**
+   * `standby`: the server is not the leader. `stopped`: only an operator can resolve `problem`.
+   *
    * @generated from field: cluster.v1.ArchiveState state = 2;
    */
   state: ArchiveState;
@@ -242,7 +250,7 @@ export type Archive = Message<"cluster.v1.Archive"> & {
   lagMs?: bigint | undefined;
 
   /**
-   * The last failure; empty after a success.
+   * The last failure, unless a success has followed it.
    *
    * @generated from field: string problem = 5;
    */
@@ -273,13 +281,15 @@ export type Warning = Message<"cluster.v1.Warning"> & {
   critical: boolean;
 
   /**
-   * What is wrong, and what to do.
+   * What is wrong.
    *
    * @generated from field: string message = 3;
    */
   message: string;
 
   /**
+   * What to do.
+   *
    * @generated from field: string advice = 4;
    */
   advice: string;
@@ -331,6 +341,368 @@ export const StorageSchema: GenMessage<Storage> = /*@__PURE__*/
   messageDesc(file_cluster_v1_cluster, 6);
 
 /**
+ * @generated from message cluster.v1.GetServerStatusRequest
+ */
+export type GetServerStatusRequest = Message<"cluster.v1.GetServerStatusRequest"> & {
+};
+
+/**
+ * Describes the message cluster.v1.GetServerStatusRequest.
+ * Use `create(GetServerStatusRequestSchema)` to create a new message.
+ */
+export const GetServerStatusRequestSchema: GenMessage<GetServerStatusRequest> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 7);
+
+/**
+ * @generated from message cluster.v1.ServerStatus
+ */
+export type ServerStatus = Message<"cluster.v1.ServerStatus"> & {
+  /**
+   * @generated from field: string cluster_name = 1;
+   */
+  clusterName: string;
+
+  /**
+   * @generated from field: string cluster_id = 2;
+   */
+  clusterId: string;
+
+  /**
+   * The server that answers.
+   *
+   * @generated from field: string server = 3;
+   */
+  server: string;
+
+  /**
+   * @generated from field: string version = 4;
+   */
+  version: string;
+
+  /**
+   * By its monotonic clock. It falls when the server restarts.
+   *
+   * @generated from field: uint64 uptime_ms = 5;
+   */
+  uptimeMs: bigint;
+
+  /**
+   * The leader, if one is known.
+   *
+   * @generated from field: optional string leader = 6;
+   */
+  leader?: string | undefined;
+
+  /**
+   * @generated from field: uint64 term = 7;
+   */
+  term: bigint;
+
+  /**
+   * @generated from field: uint64 commit_index = 8;
+   */
+  commitIndex: bigint;
+
+  /**
+   * @generated from field: repeated cluster.v1.MemberStatus members = 9;
+   */
+  members: MemberStatus[];
+
+  /**
+   * @generated from field: uint32 topics = 10;
+   */
+  topics: number;
+
+  /**
+   * @generated from field: uint32 partitions = 11;
+   */
+  partitions: number;
+
+  /**
+   * @generated from field: cluster.v1.DiskStatus disk = 12;
+   */
+  disk?: DiskStatus | undefined;
+
+  /**
+   * @generated from field: cluster.v1.ServerActivity activity = 13;
+   */
+  activity?: ServerActivity | undefined;
+
+  /**
+   * The archive of the leader, if it has the setting `archive`.
+   *
+   * @generated from field: optional cluster.v1.Archive archive = 14;
+   */
+  archive?: Archive | undefined;
+
+  /**
+   * Those of this server and of the leader, the critical ones first.
+   *
+   * @generated from field: repeated cluster.v1.Warning warnings = 15;
+   */
+  warnings: Warning[];
+};
+
+/**
+ * Describes the message cluster.v1.ServerStatus.
+ * Use `create(ServerStatusSchema)` to create a new message.
+ */
+export const ServerStatusSchema: GenMessage<ServerStatus> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 8);
+
+/**
+ * @generated from message cluster.v1.MemberStatus
+ */
+export type MemberStatus = Message<"cluster.v1.MemberStatus"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * @generated from field: cluster.v1.MemberRole role = 2;
+   */
+  role: MemberRole;
+
+  /**
+   * @generated from field: bool is_leader = 3;
+   */
+  isLeader: boolean;
+
+  /**
+   * @generated from field: string rpc_address = 4;
+   */
+  rpcAddress: string;
+
+  /**
+   * The committed entries that it lacks, if the leader has answered.
+   *
+   * @generated from field: optional uint64 behind_entries = 5;
+   */
+  behindEntries?: bigint | undefined;
+
+  /**
+   * The time since the leader has heard from it, if the leader has answered.
+   *
+   * @generated from field: optional double silent_ms = 6;
+   */
+  silentMs?: number | undefined;
+};
+
+/**
+ * Describes the message cluster.v1.MemberStatus.
+ * Use `create(MemberStatusSchema)` to create a new message.
+ */
+export const MemberStatusSchema: GenMessage<MemberStatus> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 9);
+
+/**
+ * @generated from message cluster.v1.DiskStatus
+ */
+export type DiskStatus = Message<"cluster.v1.DiskStatus"> & {
+  /**
+   * @generated from field: uint64 log_bytes = 1;
+   */
+  logBytes: bigint;
+
+  /**
+   * 2^53−1 if the file system does not tell it.
+   *
+   * @generated from field: uint64 free_bytes = 2;
+   */
+  freeBytes: bigint;
+
+  /**
+   * Appends are rejected below this free space.
+   *
+   * @generated from field: uint64 reserve_bytes = 3;
+   */
+  reserveBytes: bigint;
+};
+
+/**
+ * Describes the message cluster.v1.DiskStatus.
+ * Use `create(DiskStatusSchema)` to create a new message.
+ */
+export const DiskStatusSchema: GenMessage<DiskStatus> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 10);
+
+/**
+ * Totals since the start of the server. Two answers give the rates between them.
+ *
+ * @generated from message cluster.v1.ServerActivity
+ */
+export type ServerActivity = Message<"cluster.v1.ServerActivity"> & {
+  /**
+   * Records of clients that were committed in the whole cluster.
+   *
+   * @generated from field: uint64 appended_records = 1;
+   */
+  appendedRecords: bigint;
+
+  /**
+   * What this server has written to its log for them, and for the cluster's own state.
+   *
+   * @generated from field: uint64 appended_bytes = 2;
+   */
+  appendedBytes: bigint;
+
+  /**
+   * Records that this server has sent to readers.
+   *
+   * @generated from field: uint64 read_records = 3;
+   */
+  readRecords: bigint;
+
+  /**
+   * Of the appends that clients sent to this server, until their answers.
+   *
+   * @generated from field: cluster.v1.DurationCounts append_latency = 4;
+   */
+  appendLatency?: DurationCounts | undefined;
+
+  /**
+   * @generated from field: cluster.v1.DurationCounts fsync_time = 5;
+   */
+  fsyncTime?: DurationCounts | undefined;
+};
+
+/**
+ * Describes the message cluster.v1.ServerActivity.
+ * Use `create(ServerActivitySchema)` to create a new message.
+ */
+export const ServerActivitySchema: GenMessage<ServerActivity> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 11);
+
+/**
+ * A histogram since the start of the server. Two of them give the quantiles of the time between.
+ *
+ * @generated from message cluster.v1.DurationCounts
+ */
+export type DurationCounts = Message<"cluster.v1.DurationCounts"> & {
+  /**
+   * The upper bounds of the buckets.
+   *
+   * @generated from field: repeated double bounds_ms = 1;
+   */
+  boundsMs: number[];
+
+  /**
+   * One more than the bounds, for longer durations.
+   *
+   * @generated from field: repeated uint64 counts = 2;
+   */
+  counts: bigint[];
+};
+
+/**
+ * Describes the message cluster.v1.DurationCounts.
+ * Use `create(DurationCountsSchema)` to create a new message.
+ */
+export const DurationCountsSchema: GenMessage<DurationCounts> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 12);
+
+/**
+ * @generated from message cluster.v1.GetPermissionsRequest
+ */
+export type GetPermissionsRequest = Message<"cluster.v1.GetPermissionsRequest"> & {
+  /**
+   * At most 50. They need not exist.
+   *
+   * @generated from field: repeated string topics = 1;
+   */
+  topics: string[];
+};
+
+/**
+ * Describes the message cluster.v1.GetPermissionsRequest.
+ * Use `create(GetPermissionsRequestSchema)` to create a new message.
+ */
+export const GetPermissionsRequestSchema: GenMessage<GetPermissionsRequest> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 13);
+
+/**
+ * What the access list allows a client.
+ *
+ * @generated from message cluster.v1.ClientPermissions
+ */
+export type ClientPermissions = Message<"cluster.v1.ClientPermissions"> & {
+  /**
+   * Empty if clients have no names.
+   *
+   * @generated from field: string subject = 1;
+   */
+  subject: string;
+
+  /**
+   * Whether it may read the status.
+   *
+   * @generated from field: bool monitor = 2;
+   */
+  monitor: boolean;
+
+  /**
+   * Whether there is any name with which it may create a topic.
+   *
+   * @generated from field: bool create_topics = 3;
+   */
+  createTopics: boolean;
+
+  /**
+   * For each topic that the request names, in that order.
+   *
+   * @generated from field: repeated cluster.v1.TopicPermissions topics = 4;
+   */
+  topics: TopicPermissions[];
+};
+
+/**
+ * Describes the message cluster.v1.ClientPermissions.
+ * Use `create(ClientPermissionsSchema)` to create a new message.
+ */
+export const ClientPermissionsSchema: GenMessage<ClientPermissions> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 14);
+
+/**
+ * @generated from message cluster.v1.TopicPermissions
+ */
+export type TopicPermissions = Message<"cluster.v1.TopicPermissions"> & {
+  /**
+   * @generated from field: string topic = 1;
+   */
+  topic: string;
+
+  /**
+   * @generated from field: bool produce = 2;
+   */
+  produce: boolean;
+
+  /**
+   * @generated from field: bool consume = 3;
+   */
+  consume: boolean;
+
+  /**
+   * @generated from field: bool administer = 4;
+   */
+  administer: boolean;
+
+  /**
+   * Whether it may reset, redrive and delete groups of this topic.
+   *
+   * @generated from field: bool change_groups = 5;
+   */
+  changeGroups: boolean;
+};
+
+/**
+ * Describes the message cluster.v1.TopicPermissions.
+ * Use `create(TopicPermissionsSchema)` to create a new message.
+ */
+export const TopicPermissionsSchema: GenMessage<TopicPermissions> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 15);
+
+/**
  * @generated from message cluster.v1.TransferLeadershipRequest
  */
 export type TransferLeadershipRequest = Message<"cluster.v1.TransferLeadershipRequest"> & {
@@ -352,7 +724,7 @@ export type TransferLeadershipRequest = Message<"cluster.v1.TransferLeadershipRe
  * Use `create(TransferLeadershipRequestSchema)` to create a new message.
  */
 export const TransferLeadershipRequestSchema: GenMessage<TransferLeadershipRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 7);
+  messageDesc(file_cluster_v1_cluster, 16);
 
 /**
  * @generated from message cluster.v1.TransferLeadershipResponse
@@ -369,13 +741,15 @@ export type TransferLeadershipResponse = Message<"cluster.v1.TransferLeadershipR
  * Use `create(TransferLeadershipResponseSchema)` to create a new message.
  */
 export const TransferLeadershipResponseSchema: GenMessage<TransferLeadershipResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 8);
+  messageDesc(file_cluster_v1_cluster, 17);
 
 /**
  * @generated from message cluster.v1.AddMemberRequest
  */
 export type AddMemberRequest = Message<"cluster.v1.AddMemberRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string name = 1;
    */
   name: string;
@@ -391,7 +765,7 @@ export type AddMemberRequest = Message<"cluster.v1.AddMemberRequest"> & {
  * Use `create(AddMemberRequestSchema)` to create a new message.
  */
 export const AddMemberRequestSchema: GenMessage<AddMemberRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 9);
+  messageDesc(file_cluster_v1_cluster, 18);
 
 /**
  * @generated from message cluster.v1.AddMemberResponse
@@ -408,13 +782,15 @@ export type AddMemberResponse = Message<"cluster.v1.AddMemberResponse"> & {
  * Use `create(AddMemberResponseSchema)` to create a new message.
  */
 export const AddMemberResponseSchema: GenMessage<AddMemberResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 10);
+  messageDesc(file_cluster_v1_cluster, 19);
 
 /**
  * @generated from message cluster.v1.RemoveMemberRequest
  */
 export type RemoveMemberRequest = Message<"cluster.v1.RemoveMemberRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string name = 1;
    */
   name: string;
@@ -437,7 +813,7 @@ export type RemoveMemberRequest = Message<"cluster.v1.RemoveMemberRequest"> & {
  * Use `create(RemoveMemberRequestSchema)` to create a new message.
  */
 export const RemoveMemberRequestSchema: GenMessage<RemoveMemberRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 11);
+  messageDesc(file_cluster_v1_cluster, 20);
 
 /**
  * @generated from message cluster.v1.RemoveMemberResponse
@@ -450,13 +826,144 @@ export type RemoveMemberResponse = Message<"cluster.v1.RemoveMemberResponse"> & 
  * Use `create(RemoveMemberResponseSchema)` to create a new message.
  */
 export const RemoveMemberResponseSchema: GenMessage<RemoveMemberResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 12);
+  messageDesc(file_cluster_v1_cluster, 21);
+
+/**
+ * @generated from message cluster.v1.GetTopicTotalsRequest
+ */
+export type GetTopicTotalsRequest = Message<"cluster.v1.GetTopicTotalsRequest"> & {
+  /**
+   * Only topics whose names begin with this.
+   *
+   * @generated from field: string prefix = 1;
+   */
+  prefix: string;
+
+  /**
+   * Only topics whose names come after this one, to continue a list.
+   *
+   * @generated from field: string after = 2;
+   */
+  after: string;
+
+  /**
+   * 0: as many as the server allows.
+   *
+   * @generated from field: uint64 limit = 3;
+   */
+  limit: bigint;
+};
+
+/**
+ * Describes the message cluster.v1.GetTopicTotalsRequest.
+ * Use `create(GetTopicTotalsRequestSchema)` to create a new message.
+ */
+export const GetTopicTotalsRequestSchema: GenMessage<GetTopicTotalsRequest> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 22);
+
+/**
+ * @generated from message cluster.v1.TopicTotalsPage
+ */
+export type TopicTotalsPage = Message<"cluster.v1.TopicTotalsPage"> & {
+  /**
+   * @generated from field: repeated cluster.v1.TopicTotals topics = 1;
+   */
+  topics: TopicTotals[];
+
+  /**
+   * There are more topics after the last one.
+   *
+   * @generated from field: bool more = 2;
+   */
+  more: boolean;
+};
+
+/**
+ * Describes the message cluster.v1.TopicTotalsPage.
+ * Use `create(TopicTotalsPageSchema)` to create a new message.
+ */
+export const TopicTotalsPageSchema: GenMessage<TopicTotalsPage> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 23);
+
+/**
+ * A topic with the sums over its partitions.
+ *
+ * @generated from message cluster.v1.TopicTotals
+ */
+export type TopicTotals = Message<"cluster.v1.TopicTotals"> & {
+  /**
+   * @generated from field: string name = 1;
+   */
+  name: string;
+
+  /**
+   * A UUID; a topic that is created again under the same name has another one.
+   *
+   * @generated from field: string id = 2;
+   */
+  id: string;
+
+  /**
+   * @generated from field: map<string, string> settings = 3;
+   */
+  settings: { [key: string]: string };
+
+  /**
+   * Present if `cleanup.policy` has `compact`. `disabled`: no records are removed by key until the
+   * topic gets `compaction.enabled=true`. That value is reported here, and not in `settings`.
+   *
+   * @generated from field: cluster.v1.CompactionState compaction = 4;
+   */
+  compaction: CompactionState;
+
+  /**
+   * The server stores its own state there, and clients cannot change it.
+   *
+   * @generated from field: bool is_internal = 5;
+   */
+  isInternal: boolean;
+
+  /**
+   * @generated from field: uint32 partitions = 6;
+   */
+  partitions: number;
+
+  /**
+   * The records that can be read. Markers and aborted records are left out, in part by an estimate.
+   *
+   * @generated from field: uint64 records = 7;
+   */
+  records: bigint;
+
+  /**
+   * The offsets that were ever assigned. Two of them give the rate of appends.
+   *
+   * @generated from field: uint64 appended_records = 8;
+   */
+  appendedRecords: bigint;
+
+  /**
+   * The approximate size of its records. The log does not count it for `default`.
+   *
+   * @generated from field: optional uint64 size_bytes = 9;
+   */
+  sizeBytes?: bigint | undefined;
+};
+
+/**
+ * Describes the message cluster.v1.TopicTotals.
+ * Use `create(TopicTotalsSchema)` to create a new message.
+ */
+export const TopicTotalsSchema: GenMessage<TopicTotals> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 24);
 
 /**
  * @generated from message cluster.v1.CreateTopicRequest
  */
 export type CreateTopicRequest = Message<"cluster.v1.CreateTopicRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string name = 1;
    */
   name: string;
@@ -486,7 +993,7 @@ export type CreateTopicRequest = Message<"cluster.v1.CreateTopicRequest"> & {
  * Use `create(CreateTopicRequestSchema)` to create a new message.
  */
 export const CreateTopicRequestSchema: GenMessage<CreateTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 13);
+  messageDesc(file_cluster_v1_cluster, 25);
 
 /**
  * @generated from message cluster.v1.CreateTopicResponse
@@ -499,13 +1006,15 @@ export type CreateTopicResponse = Message<"cluster.v1.CreateTopicResponse"> & {
  * Use `create(CreateTopicResponseSchema)` to create a new message.
  */
 export const CreateTopicResponseSchema: GenMessage<CreateTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 14);
+  messageDesc(file_cluster_v1_cluster, 26);
 
 /**
  * @generated from message cluster.v1.SetTopicRequest
  */
 export type SetTopicRequest = Message<"cluster.v1.SetTopicRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string name = 1;
    */
   name: string;
@@ -535,7 +1044,7 @@ export type SetTopicRequest = Message<"cluster.v1.SetTopicRequest"> & {
  * Use `create(SetTopicRequestSchema)` to create a new message.
  */
 export const SetTopicRequestSchema: GenMessage<SetTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 15);
+  messageDesc(file_cluster_v1_cluster, 27);
 
 /**
  * @generated from message cluster.v1.SetTopicResponse
@@ -548,13 +1057,15 @@ export type SetTopicResponse = Message<"cluster.v1.SetTopicResponse"> & {
  * Use `create(SetTopicResponseSchema)` to create a new message.
  */
 export const SetTopicResponseSchema: GenMessage<SetTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 16);
+  messageDesc(file_cluster_v1_cluster, 28);
 
 /**
  * @generated from message cluster.v1.DeleteTopicRequest
  */
 export type DeleteTopicRequest = Message<"cluster.v1.DeleteTopicRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string name = 1;
    */
   name: string;
@@ -577,7 +1088,7 @@ export type DeleteTopicRequest = Message<"cluster.v1.DeleteTopicRequest"> & {
  * Use `create(DeleteTopicRequestSchema)` to create a new message.
  */
 export const DeleteTopicRequestSchema: GenMessage<DeleteTopicRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 17);
+  messageDesc(file_cluster_v1_cluster, 29);
 
 /**
  * @generated from message cluster.v1.DeleteTopicResponse
@@ -590,7 +1101,67 @@ export type DeleteTopicResponse = Message<"cluster.v1.DeleteTopicResponse"> & {
  * Use `create(DeleteTopicResponseSchema)` to create a new message.
  */
 export const DeleteTopicResponseSchema: GenMessage<DeleteTopicResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 18);
+  messageDesc(file_cluster_v1_cluster, 30);
+
+/**
+ * @generated from message cluster.v1.TruncateTopicRequest
+ */
+export type TruncateTopicRequest = Message<"cluster.v1.TruncateTopicRequest"> & {
+  /**
+   * Required.
+   *
+   * @generated from field: string name = 1;
+   */
+  name: string;
+};
+
+/**
+ * Describes the message cluster.v1.TruncateTopicRequest.
+ * Use `create(TruncateTopicRequestSchema)` to create a new message.
+ */
+export const TruncateTopicRequestSchema: GenMessage<TruncateTopicRequest> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 31);
+
+/**
+ * @generated from message cluster.v1.TruncatedTopic
+ */
+export type TruncatedTopic = Message<"cluster.v1.TruncatedTopic"> & {
+  /**
+   * @generated from field: repeated cluster.v1.TruncatedPartition partitions = 1;
+   */
+  partitions: TruncatedPartition[];
+};
+
+/**
+ * Describes the message cluster.v1.TruncatedTopic.
+ * Use `create(TruncatedTopicSchema)` to create a new message.
+ */
+export const TruncatedTopicSchema: GenMessage<TruncatedTopic> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 32);
+
+/**
+ * @generated from message cluster.v1.TruncatedPartition
+ */
+export type TruncatedPartition = Message<"cluster.v1.TruncatedPartition"> & {
+  /**
+   * @generated from field: uint32 partition = 1;
+   */
+  partition: number;
+
+  /**
+   * Its end at the time of the truncation. All records below this offset are deleted.
+   *
+   * @generated from field: uint64 lowest = 2;
+   */
+  lowest: bigint;
+};
+
+/**
+ * Describes the message cluster.v1.TruncatedPartition.
+ * Use `create(TruncatedPartitionSchema)` to create a new message.
+ */
+export const TruncatedPartitionSchema: GenMessage<TruncatedPartition> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 33);
 
 /**
  * @generated from message cluster.v1.SetRetentionRequest
@@ -619,7 +1190,7 @@ export type SetRetentionRequest = Message<"cluster.v1.SetRetentionRequest"> & {
  * Use `create(SetRetentionRequestSchema)` to create a new message.
  */
 export const SetRetentionRequestSchema: GenMessage<SetRetentionRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 19);
+  messageDesc(file_cluster_v1_cluster, 34);
 
 /**
  * @generated from message cluster.v1.SetRetentionResponse
@@ -636,13 +1207,15 @@ export type SetRetentionResponse = Message<"cluster.v1.SetRetentionResponse"> & 
  * Use `create(SetRetentionResponseSchema)` to create a new message.
  */
 export const SetRetentionResponseSchema: GenMessage<SetRetentionResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 20);
+  messageDesc(file_cluster_v1_cluster, 35);
 
 /**
  * @generated from message cluster.v1.DeleteBeforeRequest
  */
 export type DeleteBeforeRequest = Message<"cluster.v1.DeleteBeforeRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: uint64 offset = 1;
    */
   offset: bigint;
@@ -663,7 +1236,7 @@ export type DeleteBeforeRequest = Message<"cluster.v1.DeleteBeforeRequest"> & {
  * Use `create(DeleteBeforeRequestSchema)` to create a new message.
  */
 export const DeleteBeforeRequestSchema: GenMessage<DeleteBeforeRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 21);
+  messageDesc(file_cluster_v1_cluster, 36);
 
 /**
  * @generated from message cluster.v1.DeleteBeforeResponse
@@ -683,14 +1256,14 @@ export type DeleteBeforeResponse = Message<"cluster.v1.DeleteBeforeResponse"> & 
  * Use `create(DeleteBeforeResponseSchema)` to create a new message.
  */
 export const DeleteBeforeResponseSchema: GenMessage<DeleteBeforeResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 22);
+  messageDesc(file_cluster_v1_cluster, 37);
 
 /**
  * @generated from message cluster.v1.EraseRecordsRequest
  */
 export type EraseRecordsRequest = Message<"cluster.v1.EraseRecordsRequest"> & {
   /**
-   * The first offset.
+   * Required. The first offset.
    *
    * @generated from field: uint64 from = 1;
    */
@@ -719,12 +1292,35 @@ export type EraseRecordsRequest = Message<"cluster.v1.EraseRecordsRequest"> & {
  * Use `create(EraseRecordsRequestSchema)` to create a new message.
  */
 export const EraseRecordsRequestSchema: GenMessage<EraseRecordsRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 23);
+  messageDesc(file_cluster_v1_cluster, 38);
 
 /**
  * @generated from message cluster.v1.EraseRecordsResponse
  */
 export type EraseRecordsResponse = Message<"cluster.v1.EraseRecordsResponse"> & {
+  /**
+   * The tombstones that were appended, so that no former value of a key in a compacted topic is current
+   * again. They have the keys of erased records. Servers up to version 0.3.0 append none.
+   *
+   * @generated from field: uint32 tombstones = 1;
+   */
+  tombstones: number;
+
+  /**
+   * The topic is not compacted, and a record had a key. A table of the topic shows the key's former value,
+   * if there is one.
+   *
+   * @generated from field: bool may_revive = 2;
+   */
+  mayRevive: boolean;
+
+  /**
+   * The records are erased, but these sentences name a tombstone that is missing, or errors of consumers
+   * that may still quote them.
+   *
+   * @generated from field: repeated string incomplete = 3;
+   */
+  incomplete: string[];
 };
 
 /**
@@ -732,7 +1328,72 @@ export type EraseRecordsResponse = Message<"cluster.v1.EraseRecordsResponse"> & 
  * Use `create(EraseRecordsResponseSchema)` to create a new message.
  */
 export const EraseRecordsResponseSchema: GenMessage<EraseRecordsResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 24);
+  messageDesc(file_cluster_v1_cluster, 39);
+
+/**
+ * @generated from message cluster.v1.EraseKeyRequest
+ */
+export type EraseKeyRequest = Message<"cluster.v1.EraseKeyRequest"> & {
+  /**
+   * Required. The empty key is a key too; records without a key are never erased.
+   *
+   * @generated from field: optional bytes key = 1;
+   */
+  key?: Uint8Array | undefined;
+
+  /**
+   * @generated from field: string log = 10;
+   */
+  log: string;
+};
+
+/**
+ * Describes the message cluster.v1.EraseKeyRequest.
+ * Use `create(EraseKeyRequestSchema)` to create a new message.
+ */
+export const EraseKeyRequestSchema: GenMessage<EraseKeyRequest> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 40);
+
+/**
+ * Records that were erased before do not count.
+ *
+ * @generated from message cluster.v1.EraseKeyResponse
+ */
+export type EraseKeyResponse = Message<"cluster.v1.EraseKeyResponse"> & {
+  /**
+   * The erased records of the topic, with tombstones and those of open and aborted transactions.
+   *
+   * @generated from field: uint64 records = 1;
+   */
+  records: bigint;
+
+  /**
+   * @generated from field: uint64 dead_letters = 2;
+   */
+  deadLetters: bigint;
+
+  /**
+   * Erased records and dead letters that were deleted or compacted away before, and still stored.
+   *
+   * @generated from field: uint64 removed_records = 3;
+   */
+  removedRecords: bigint;
+
+  /**
+   * Empty if the erasure is complete. Otherwise, the places that may still have records of the key, as
+   * sentences. Remove the cause, and repeat the call.
+   *
+   * @generated from field: repeated string incomplete = 4;
+   */
+  incomplete: string[];
+};
+
+/**
+ * Describes the message cluster.v1.EraseKeyResponse.
+ * Use `create(EraseKeyResponseSchema)` to create a new message.
+ */
+export const EraseKeyResponseSchema: GenMessage<EraseKeyResponse> = /*@__PURE__*/
+  messageDesc(file_cluster_v1_cluster, 41);
 
 /**
  * @generated from message cluster.v1.ListGroupsRequest
@@ -770,7 +1431,7 @@ export type ListGroupsRequest = Message<"cluster.v1.ListGroupsRequest"> & {
  * Use `create(ListGroupsRequestSchema)` to create a new message.
  */
 export const ListGroupsRequestSchema: GenMessage<ListGroupsRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 25);
+  messageDesc(file_cluster_v1_cluster, 42);
 
 /**
  * @generated from message cluster.v1.ListGroupsResponse
@@ -787,6 +1448,13 @@ export type ListGroupsResponse = Message<"cluster.v1.ListGroupsResponse"> & {
    * @generated from field: bool more = 2;
    */
   more: boolean;
+
+  /**
+   * Why the list lacks the groups of consumers: their state is damaged. Absent if it has them.
+   *
+   * @generated from field: optional string problem = 3;
+   */
+  problem?: string | undefined;
 };
 
 /**
@@ -794,7 +1462,7 @@ export type ListGroupsResponse = Message<"cluster.v1.ListGroupsResponse"> & {
  * Use `create(ListGroupsResponseSchema)` to create a new message.
  */
 export const ListGroupsResponseSchema: GenMessage<ListGroupsResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 26);
+  messageDesc(file_cluster_v1_cluster, 43);
 
 /**
  * For consumers, the numbers are sums over the topics of the name, and the members are the workers.
@@ -806,6 +1474,11 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
    * @generated from field: string name = 1;
    */
   name: string;
+
+  /**
+   * @generated from field: cluster.v1.GroupKind kind = 7;
+   */
+  kind: GroupKind;
 
   /**
    * Kafka's name of the state, such as Stable or Empty.
@@ -841,11 +1514,6 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
   sizeBytes: number;
 
   /**
-   * @generated from field: cluster.v1.GroupKind kind = 7;
-   */
-  kind: GroupKind;
-
-  /**
    * As in GroupTopic; 0 for Kafka clients.
    *
    * @generated from field: uint32 waiting_lanes = 8;
@@ -863,7 +1531,7 @@ export type GroupSummary = Message<"cluster.v1.GroupSummary"> & {
  * Use `create(GroupSummarySchema)` to create a new message.
  */
 export const GroupSummarySchema: GenMessage<GroupSummary> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 27);
+  messageDesc(file_cluster_v1_cluster, 44);
 
 /**
  * @generated from message cluster.v1.ListReadersRequest
@@ -887,7 +1555,7 @@ export type ListReadersRequest = Message<"cluster.v1.ListReadersRequest"> & {
  * Use `create(ListReadersRequestSchema)` to create a new message.
  */
 export const ListReadersRequestSchema: GenMessage<ListReadersRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 28);
+  messageDesc(file_cluster_v1_cluster, 45);
 
 /**
  * @generated from message cluster.v1.ListReadersResponse
@@ -906,6 +1574,13 @@ export type ListReadersResponse = Message<"cluster.v1.ListReadersResponse"> & {
    * @generated from field: repeated string incomplete = 2;
    */
   incomplete: string[];
+
+  /**
+   * Why the list lacks the groups of consumers: their state is damaged. Absent if it has them.
+   *
+   * @generated from field: optional string problem = 3;
+   */
+  problem?: string | undefined;
 };
 
 /**
@@ -913,7 +1588,7 @@ export type ListReadersResponse = Message<"cluster.v1.ListReadersResponse"> & {
  * Use `create(ListReadersResponseSchema)` to create a new message.
  */
 export const ListReadersResponseSchema: GenMessage<ListReadersResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 29);
+  messageDesc(file_cluster_v1_cluster, 46);
 
 /**
  * A group of consumers, or a group of Kafka clients that has committed an offset in the topic.
@@ -947,13 +1622,15 @@ export type TopicReader = Message<"cluster.v1.TopicReader"> & {
  * Use `create(TopicReaderSchema)` to create a new message.
  */
 export const TopicReaderSchema: GenMessage<TopicReader> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 30);
+  messageDesc(file_cluster_v1_cluster, 47);
 
 /**
  * @generated from message cluster.v1.DescribeGroupRequest
  */
 export type DescribeGroupRequest = Message<"cluster.v1.DescribeGroupRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string group = 1;
    */
   group: string;
@@ -969,7 +1646,7 @@ export type DescribeGroupRequest = Message<"cluster.v1.DescribeGroupRequest"> & 
  * Use `create(DescribeGroupRequestSchema)` to create a new message.
  */
 export const DescribeGroupRequestSchema: GenMessage<DescribeGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 31);
+  messageDesc(file_cluster_v1_cluster, 48);
 
 /**
  * @generated from message cluster.v1.DescribeGroupResponse
@@ -979,6 +1656,11 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
    * @generated from field: string name = 1;
    */
   name: string;
+
+  /**
+   * @generated from field: cluster.v1.GroupKind kind = 8;
+   */
+  kind: GroupKind;
 
   /**
    * @generated from field: string state = 2;
@@ -1003,6 +1685,13 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
   members: GroupMember[];
 
   /**
+   * Only for consumers, by name. They have no `members`.
+   *
+   * @generated from field: repeated cluster.v1.GroupTopic topics = 9;
+   */
+  topics: GroupTopic[];
+
+  /**
    * By topic and partition: those with a committed offset, and those that a member has.
    *
    * @generated from field: repeated cluster.v1.GroupPartition partitions = 6;
@@ -1016,18 +1705,6 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
    * @generated from field: uint32 omitted = 7;
    */
   omitted: number;
-
-  /**
-   * @generated from field: cluster.v1.GroupKind kind = 8;
-   */
-  kind: GroupKind;
-
-  /**
-   * Only for consumers, by name. They have no `members`.
-   *
-   * @generated from field: repeated cluster.v1.GroupTopic topics = 9;
-   */
-  topics: GroupTopic[];
 };
 
 /**
@@ -1035,7 +1712,7 @@ export type DescribeGroupResponse = Message<"cluster.v1.DescribeGroupResponse"> 
  * Use `create(DescribeGroupResponseSchema)` to create a new message.
  */
 export const DescribeGroupResponseSchema: GenMessage<DescribeGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 32);
+  messageDesc(file_cluster_v1_cluster, 49);
 
 /**
  * The state of consumers in one topic. A lane is the unfinished records that must keep their order.
@@ -1090,6 +1767,13 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
   deadRecords: bigint;
 
   /**
+   * How long `dead_topic` is kept after a deletion of the group. Absent if that leaves it as it is.
+   *
+   * @generated from field: optional uint64 dead_kept_ms = 11;
+   */
+  deadKeptMs?: bigint | undefined;
+
+  /**
    * Records that were erased, or removed by retention, before the group had finished them.
    *
    * @generated from field: uint64 skipped_records = 9;
@@ -1109,7 +1793,7 @@ export type GroupTopic = Message<"cluster.v1.GroupTopic"> & {
  * Use `create(GroupTopicSchema)` to create a new message.
  */
 export const GroupTopicSchema: GenMessage<GroupTopic> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 33);
+  messageDesc(file_cluster_v1_cluster, 50);
 
 /**
  * The first record of a lane.
@@ -1135,7 +1819,7 @@ export type GroupLane = Message<"cluster.v1.GroupLane"> & {
   redriven: boolean;
 
   /**
-   * Absent: the lane waits.
+   * The worker that has the lease. Without one, the lane waits.
    *
    * @generated from field: optional string worker = 4;
    */
@@ -1180,7 +1864,7 @@ export type GroupLane = Message<"cluster.v1.GroupLane"> & {
  * Use `create(GroupLaneSchema)` to create a new message.
  */
 export const GroupLaneSchema: GenMessage<GroupLane> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 34);
+  messageDesc(file_cluster_v1_cluster, 51);
 
 /**
  * @generated from message cluster.v1.GroupMember
@@ -1214,7 +1898,7 @@ export type GroupMember = Message<"cluster.v1.GroupMember"> & {
  * Use `create(GroupMemberSchema)` to create a new message.
  */
 export const GroupMemberSchema: GenMessage<GroupMember> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 35);
+  messageDesc(file_cluster_v1_cluster, 52);
 
 /**
  * @generated from message cluster.v1.GroupPartition
@@ -1231,7 +1915,7 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
   partition: number;
 
   /**
-   * The offset of the next record to process. Absent: none is committed.
+   * The offset of the next record to process, if one is committed.
    *
    * @generated from field: optional uint64 committed = 3;
    */
@@ -1246,6 +1930,7 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
 
   /**
    * The records from `committed`, or from the lowest offset, to `end`. Deleted records do not count.
+   * Only a server of release 0.2.0 omits it, if no offset is committed.
    *
    * @generated from field: optional uint64 lag_records = 5;
    */
@@ -1271,13 +1956,15 @@ export type GroupPartition = Message<"cluster.v1.GroupPartition"> & {
  * Use `create(GroupPartitionSchema)` to create a new message.
  */
 export const GroupPartitionSchema: GenMessage<GroupPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 36);
+  messageDesc(file_cluster_v1_cluster, 53);
 
 /**
  * @generated from message cluster.v1.ResetGroupRequest
  */
 export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string group = 1;
    */
   group: string;
@@ -1297,6 +1984,7 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
   partition?: number | undefined;
 
   /**
+   * `start`, `end`, an offset or a time. `none` deletes the committed offsets.
    * Can be absent with `order`: each partition then continues at its lowest unfinished offset.
    *
    * @generated from oneof cluster.v1.ResetGroupRequest.to
@@ -1324,7 +2012,7 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
   } | { case: undefined; value?: undefined };
 
   /**
-   * The new order of a group of consumers. Unspecified: it stays.
+   * The new order of a group of consumers. By default it stays.
    *
    * @generated from field: cluster.v1.GroupOrder order = 7;
    */
@@ -1341,7 +2029,7 @@ export type ResetGroupRequest = Message<"cluster.v1.ResetGroupRequest"> & {
  * Use `create(ResetGroupRequestSchema)` to create a new message.
  */
 export const ResetGroupRequestSchema: GenMessage<ResetGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 37);
+  messageDesc(file_cluster_v1_cluster, 54);
 
 /**
  * @generated from message cluster.v1.ResetGroupResponse
@@ -1365,7 +2053,7 @@ export type ResetGroupResponse = Message<"cluster.v1.ResetGroupResponse"> & {
  * Use `create(ResetGroupResponseSchema)` to create a new message.
  */
 export const ResetGroupResponseSchema: GenMessage<ResetGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 38);
+  messageDesc(file_cluster_v1_cluster, 55);
 
 /**
  * @generated from message cluster.v1.ResetPartition
@@ -1377,7 +2065,7 @@ export type ResetPartition = Message<"cluster.v1.ResetPartition"> & {
   partition: number;
 
   /**
-   * Absent: none was committed.
+   * The offset that was committed before, if there was one.
    *
    * @generated from field: optional uint64 old_offset = 2;
    */
@@ -1394,13 +2082,15 @@ export type ResetPartition = Message<"cluster.v1.ResetPartition"> & {
  * Use `create(ResetPartitionSchema)` to create a new message.
  */
 export const ResetPartitionSchema: GenMessage<ResetPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 39);
+  messageDesc(file_cluster_v1_cluster, 56);
 
 /**
  * @generated from message cluster.v1.DeleteGroupRequest
  */
 export type DeleteGroupRequest = Message<"cluster.v1.DeleteGroupRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string group = 1;
    */
   group: string;
@@ -1416,7 +2106,7 @@ export type DeleteGroupRequest = Message<"cluster.v1.DeleteGroupRequest"> & {
  * Use `create(DeleteGroupRequestSchema)` to create a new message.
  */
 export const DeleteGroupRequestSchema: GenMessage<DeleteGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 40);
+  messageDesc(file_cluster_v1_cluster, 57);
 
 /**
  * @generated from message cluster.v1.DeleteGroupResponse
@@ -1429,13 +2119,15 @@ export type DeleteGroupResponse = Message<"cluster.v1.DeleteGroupResponse"> & {
  * Use `create(DeleteGroupResponseSchema)` to create a new message.
  */
 export const DeleteGroupResponseSchema: GenMessage<DeleteGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 41);
+  messageDesc(file_cluster_v1_cluster, 58);
 
 /**
  * @generated from message cluster.v1.RedriveGroupRequest
  */
 export type RedriveGroupRequest = Message<"cluster.v1.RedriveGroupRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string group = 1;
    */
   group: string;
@@ -1458,7 +2150,7 @@ export type RedriveGroupRequest = Message<"cluster.v1.RedriveGroupRequest"> & {
  * Use `create(RedriveGroupRequestSchema)` to create a new message.
  */
 export const RedriveGroupRequestSchema: GenMessage<RedriveGroupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 42);
+  messageDesc(file_cluster_v1_cluster, 59);
 
 /**
  * @generated from message cluster.v1.RedriveGroupResponse
@@ -1482,7 +2174,7 @@ export type RedriveGroupResponse = Message<"cluster.v1.RedriveGroupResponse"> & 
  * Use `create(RedriveGroupResponseSchema)` to create a new message.
  */
 export const RedriveGroupResponseSchema: GenMessage<RedriveGroupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 43);
+  messageDesc(file_cluster_v1_cluster, 60);
 
 /**
  * Names a record as GroupLane does.
@@ -1491,6 +2183,8 @@ export const RedriveGroupResponseSchema: GenMessage<RedriveGroupResponse> = /*@_
  */
 export type SkipRecordRequest = Message<"cluster.v1.SkipRecordRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string group = 1;
    */
   group: string;
@@ -1532,7 +2226,7 @@ export type SkipRecordRequest = Message<"cluster.v1.SkipRecordRequest"> & {
  * Use `create(SkipRecordRequestSchema)` to create a new message.
  */
 export const SkipRecordRequestSchema: GenMessage<SkipRecordRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 44);
+  messageDesc(file_cluster_v1_cluster, 61);
 
 /**
  * @generated from message cluster.v1.SkipRecordResponse
@@ -1551,7 +2245,7 @@ export type SkipRecordResponse = Message<"cluster.v1.SkipRecordResponse"> & {
  * Use `create(SkipRecordResponseSchema)` to create a new message.
  */
 export const SkipRecordResponseSchema: GenMessage<SkipRecordResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 45);
+  messageDesc(file_cluster_v1_cluster, 62);
 
 /**
  * @generated from message cluster.v1.ListTransactionsRequest
@@ -1582,7 +2276,7 @@ export type ListTransactionsRequest = Message<"cluster.v1.ListTransactionsReques
  * Use `create(ListTransactionsRequestSchema)` to create a new message.
  */
 export const ListTransactionsRequestSchema: GenMessage<ListTransactionsRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 46);
+  messageDesc(file_cluster_v1_cluster, 63);
 
 /**
  * @generated from message cluster.v1.ListTransactionsResponse
@@ -1606,7 +2300,7 @@ export type ListTransactionsResponse = Message<"cluster.v1.ListTransactionsRespo
  * Use `create(ListTransactionsResponseSchema)` to create a new message.
  */
 export const ListTransactionsResponseSchema: GenMessage<ListTransactionsResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 47);
+  messageDesc(file_cluster_v1_cluster, 64);
 
 /**
  * @generated from message cluster.v1.Transaction
@@ -1676,7 +2370,7 @@ export type Transaction = Message<"cluster.v1.Transaction"> & {
  * Use `create(TransactionSchema)` to create a new message.
  */
 export const TransactionSchema: GenMessage<Transaction> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 48);
+  messageDesc(file_cluster_v1_cluster, 65);
 
 /**
  * @generated from message cluster.v1.TransactionPartition
@@ -1705,13 +2399,15 @@ export type TransactionPartition = Message<"cluster.v1.TransactionPartition"> & 
  * Use `create(TransactionPartitionSchema)` to create a new message.
  */
 export const TransactionPartitionSchema: GenMessage<TransactionPartition> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 49);
+  messageDesc(file_cluster_v1_cluster, 66);
 
 /**
  * @generated from message cluster.v1.AbortTransactionRequest
  */
 export type AbortTransactionRequest = Message<"cluster.v1.AbortTransactionRequest"> & {
   /**
+   * Required.
+   *
    * @generated from field: string transactional_id = 1;
    */
   transactionalId: string;
@@ -1734,7 +2430,7 @@ export type AbortTransactionRequest = Message<"cluster.v1.AbortTransactionReques
  * Use `create(AbortTransactionRequestSchema)` to create a new message.
  */
 export const AbortTransactionRequestSchema: GenMessage<AbortTransactionRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 50);
+  messageDesc(file_cluster_v1_cluster, 67);
 
 /**
  * @generated from message cluster.v1.AbortTransactionResponse
@@ -1753,7 +2449,7 @@ export type AbortTransactionResponse = Message<"cluster.v1.AbortTransactionRespo
  * Use `create(AbortTransactionResponseSchema)` to create a new message.
  */
 export const AbortTransactionResponseSchema: GenMessage<AbortTransactionResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 51);
+  messageDesc(file_cluster_v1_cluster, 68);
 
 /**
  * A request has one of the three fields.
@@ -1796,7 +2492,7 @@ export type BackupRequest = Message<"cluster.v1.BackupRequest"> & {
  * Use `create(BackupRequestSchema)` to create a new message.
  */
 export const BackupRequestSchema: GenMessage<BackupRequest> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 52);
+  messageDesc(file_cluster_v1_cluster, 69);
 
 /**
  * Committed entries. The pack ends earlier at the end of a segment.
@@ -1820,7 +2516,7 @@ export type BackupRange = Message<"cluster.v1.BackupRange"> & {
  * Use `create(BackupRangeSchema)` to create a new message.
  */
 export const BackupRangeSchema: GenMessage<BackupRange> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 53);
+  messageDesc(file_cluster_v1_cluster, 70);
 
 /**
  * @generated from message cluster.v1.BackupResponse
@@ -1861,7 +2557,7 @@ export type BackupResponse = Message<"cluster.v1.BackupResponse"> & {
  * Use `create(BackupResponseSchema)` to create a new message.
  */
 export const BackupResponseSchema: GenMessage<BackupResponse> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 54);
+  messageDesc(file_cluster_v1_cluster, 71);
 
 /**
  * @generated from message cluster.v1.BackupState
@@ -1897,7 +2593,7 @@ export type BackupState = Message<"cluster.v1.BackupState"> & {
  * Use `create(BackupStateSchema)` to create a new message.
  */
 export const BackupStateSchema: GenMessage<BackupState> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 55);
+  messageDesc(file_cluster_v1_cluster, 72);
 
 /**
  * The position before an entry.
@@ -1935,7 +2631,7 @@ export type BackupCursor = Message<"cluster.v1.BackupCursor"> & {
  * Use `create(BackupCursorSchema)` to create a new message.
  */
 export const BackupCursorSchema: GenMessage<BackupCursor> = /*@__PURE__*/
-  messageDesc(file_cluster_v1_cluster, 56);
+  messageDesc(file_cluster_v1_cluster, 73);
 
 /**
  * @generated from enum cluster.v1.MemberRole
@@ -2014,6 +2710,37 @@ export const ArchiveStateSchema: GenEnum<ArchiveState> = /*@__PURE__*/
   enumDesc(file_cluster_v1_cluster, 1);
 
 /**
+ * @generated from enum cluster.v1.CompactionState
+ */
+export const CompactionState = {
+  /**
+   * @generated from enum value: COMPACTION_STATE_UNSPECIFIED = 0;
+   */
+  UNSPECIFIED: 0,
+
+  /**
+   * @generated from enum value: COMPACTION_STATE_ENABLED = 1;
+   */
+  ENABLED: 1,
+
+  /**
+   * @generated from enum value: COMPACTION_STATE_DISABLED = 2;
+   */
+  DISABLED: 2,
+} as const;
+
+/**
+ * @generated from enum cluster.v1.CompactionState
+ */
+export type CompactionState = (typeof CompactionState)[keyof typeof CompactionState] | UnknownEnum;
+
+/**
+ * Describes the enum cluster.v1.CompactionState.
+ */
+export const CompactionStateSchema: GenEnum<CompactionState> = /*@__PURE__*/
+  enumDesc(file_cluster_v1_cluster, 2);
+
+/**
  * The clients that use the name of a group.
  *
  * @generated from enum cluster.v1.GroupKind
@@ -2050,7 +2777,7 @@ export type GroupKind = (typeof GroupKind)[keyof typeof GroupKind] | UnknownEnum
  * Describes the enum cluster.v1.GroupKind.
  */
 export const GroupKindSchema: GenEnum<GroupKind> = /*@__PURE__*/
-  enumDesc(file_cluster_v1_cluster, 2);
+  enumDesc(file_cluster_v1_cluster, 3);
 
 /**
  * Which records wait for each other: those of one key, those of one partition, or none.
@@ -2090,7 +2817,7 @@ export type GroupOrder = (typeof GroupOrder)[keyof typeof GroupOrder] | UnknownE
  * Describes the enum cluster.v1.GroupOrder.
  */
 export const GroupOrderSchema: GenEnum<GroupOrder> = /*@__PURE__*/
-  enumDesc(file_cluster_v1_cluster, 3);
+  enumDesc(file_cluster_v1_cluster, 4);
 
 /**
  * The start or the end of a partition, or no position.
@@ -2132,7 +2859,7 @@ export type GroupPosition = (typeof GroupPosition)[keyof typeof GroupPosition] |
  * Describes the enum cluster.v1.GroupPosition.
  */
 export const GroupPositionSchema: GenEnum<GroupPosition> = /*@__PURE__*/
-  enumDesc(file_cluster_v1_cluster, 4);
+  enumDesc(file_cluster_v1_cluster, 5);
 
 /**
  * @generated from service cluster.v1.Cluster
@@ -2148,6 +2875,26 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof GetStatusRequestSchema;
     output: typeof GetStatusResponseSchema;
+  },
+  /**
+   * Returns the members of the cluster, the activity of the called server, and warnings.
+   *
+   * @generated from rpc cluster.v1.Cluster.GetServerStatus
+   */
+  getServerStatus: {
+    methodKind: "unary";
+    input: typeof GetServerStatusRequestSchema;
+    output: typeof ServerStatusSchema;
+  },
+  /**
+   * Returns what the access list allows the caller. It needs no permission.
+   *
+   * @generated from rpc cluster.v1.Cluster.GetPermissions
+   */
+  getPermissions: {
+    methodKind: "unary";
+    input: typeof GetPermissionsRequestSchema;
+    output: typeof ClientPermissionsSchema;
   },
   /**
    * Transfers the leadership to another voter. Answers when that voter is the leader.
@@ -2181,6 +2928,16 @@ export const Cluster: GenService<{
     output: typeof RemoveMemberResponseSchema;
   },
   /**
+   * Lists the topics that the caller may use, with `default`, and with sums over their partitions.
+   *
+   * @generated from rpc cluster.v1.Cluster.GetTopicTotals
+   */
+  getTopicTotals: {
+    methodKind: "unary";
+    input: typeof GetTopicTotalsRequestSchema;
+    output: typeof TopicTotalsPageSchema;
+  },
+  /**
    * Creates a topic. Fails if it exists.
    *
    * @generated from rpc cluster.v1.Cluster.CreateTopic
@@ -2209,6 +2966,17 @@ export const Cluster: GenService<{
     methodKind: "unary";
     input: typeof DeleteTopicRequestSchema;
     output: typeof DeleteTopicResponseSchema;
+  },
+  /**
+   * Deletes all records of a topic, and keeps the topic. All partitions are emptied at once, also of the records of
+   * open transactions. New records get the next offsets.
+   *
+   * @generated from rpc cluster.v1.Cluster.TruncateTopic
+   */
+  truncateTopic: {
+    methodKind: "unary";
+    input: typeof TruncateTopicRequestSchema;
+    output: typeof TruncatedTopicSchema;
   },
   /**
    * Changes the retention of a topic on all servers.
@@ -2242,6 +3010,17 @@ export const Cluster: GenService<{
     output: typeof EraseRecordsResponseSchema;
   },
   /**
+   * Erases all records of a key in all partitions of a topic, with their dead letters. It reads the whole
+   * topic, so allow for a long deadline. After a failure, repeat the call.
+   *
+   * @generated from rpc cluster.v1.Cluster.EraseKey
+   */
+  eraseKey: {
+    methodKind: "unary";
+    input: typeof EraseKeyRequestSchema;
+    output: typeof EraseKeyResponseSchema;
+  },
+  /**
    * Lists the groups of consumers and of Kafka clients, by name.
    *
    * @generated from rpc cluster.v1.Cluster.ListGroups
@@ -2262,7 +3041,7 @@ export const Cluster: GenService<{
     output: typeof ListReadersResponseSchema;
   },
   /**
-   * The members of a consumer group, its committed offsets and its lag.
+   * Returns the members of a consumer group, its committed offsets, its lag and its lanes.
    *
    * @generated from rpc cluster.v1.Cluster.DescribeGroup
    */

@@ -33,7 +33,7 @@ Controller()(Orders);
 decorate("price", MessagePattern("orders.price"));
 decorate("placed", EventPattern("orders.placed"));
 
-// eslint-disable-next-line @typescript-eslint/no-extraneous-class -- NestJS only reads its decorator
+// oxlint-disable-next-line typescript/no-extraneous-class -- NestJS only reads its decorator
 class Service {}
 Module({ controllers: [Orders] })(Service);
 

@@ -1,0 +1,56 @@
+/**
+ * Where the TypeScript and JSON forms of `cluster.proto` differ from the rules of `plain.ts`, nearly
+ * always because a release has fixed them. A new message needs no entry here.
+ */
+import type { Field } from "../../src/methods/shape.ts";
+
+/** The names of types in TypeScript. */
+export const TYPE_NAMES: Readonly<Record<string, string>> = {
+  Archive: "ArchiveStatus",
+  DescribeGroupResponse: "GroupDetails",
+  EraseKeyResponse: "ErasedKey",
+  GetStatusResponse: "ClusterStatus",
+  ListGroupsResponse: "GroupPage",
+  ListReadersResponse: "TopicReaders",
+  ListTransactionsResponse: "OpenTransactions",
+  Member: "ClusterMember",
+  Retention: "RetentionSettings",
+  Transaction: "ListedTransaction",
+  Warning: "StatusWarning",
+};
+
+/** Answers that programs get as their only field. */
+export const UNWRAPPED: readonly string[] = ["SetRetentionResponse"];
+
+/** What an unspecified value of an enum means, and one of a later version. Without an entry, that is an error. */
+export const ENUM_FALLBACKS: Readonly<Record<string, string>> = {
+  // A state of a later version must not look healthy.
+  ArchiveState: "stopped",
+  CompactionState: "disabled",
+  GroupKind: "kafka",
+  MemberRole: "voter",
+};
+
+export const FIELDS: Readonly<Record<string, Partial<Field>>> = {
+  "AbortTransactionRequest.first_index": { absent: "omitted" },
+  "Archive.problem": { absent: "null" },
+  "DeleteTopicRequest.topic_epoch": { absent: "omitted" },
+  "EraseRecordsResponse.incomplete": { absent: "omitted" },
+  "EraseRecordsResponse.may_revive": { absent: "omitted" },
+  "EraseRecordsResponse.tombstones": { absent: "omitted" },
+  "GetStatusResponse.archive": { absent: "omitted" },
+  "GetStatusResponse.storage": { absent: "omitted" },
+  "GetStatusResponse.warnings": { absent: "omitted" },
+  "GroupTopic.dead_kept_ms": { absent: "omitted" },
+  "ListGroupsResponse.problem": { absent: "omitted" },
+  "ListReadersResponse.problem": { absent: "omitted" },
+  "ListTransactionsRequest.in_topic": { json: "topic" },
+  "Member.matched_index": { absent: "undefined" },
+  "Member.rpc_addr": { name: "rpcAddress" },
+  "Member.silent_ms": { absent: "undefined" },
+  "ResetGroupRequest.order": { absent: "undefined" },
+  "ResetGroupRequest.partition": { wordForAbsent: "all" },
+  "ResetGroupRequest.to": { type: "position" },
+  "TopicTotals.compaction": { absent: "omitted" },
+  "Warning.critical": { name: "severity", json: "severity", type: "severity" },
+};

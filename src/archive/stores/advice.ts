@@ -1,0 +1,51 @@
+/** The commands that messages suggest. Each can be pasted into a shell. */
+import type { ObjectStore } from "./object-store.ts";
+
+/** A store, as far as a message needs it. */
+export type Place = Pick<ObjectStore, "location" | "commandWords">;
+
+/** The settings of an S3 store that have a flag. */
+export interface S3Flags {
+  readonly endpoint?: string | undefined;
+  readonly region?: string | undefined;
+  readonly credentials?: string | undefined;
+  readonly encryption?: string | undefined;
+  readonly kmsKey?: string | undefined;
+}
+
+/** The text as one word of a shell command. */
+export function shellWord(text: string): string {
+  return /^[\w.:/@+-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`;
+}
+
+/** Without its flags, a command for this location would contact Amazon. */
+export function s3Words(location: string, settings: S3Flags): string {
+  const flags = Object.entries({
+    "--archive-endpoint": settings.endpoint,
+    "--archive-region": settings.region,
+    "--archive-credentials": settings.credentials,
+    "--archive-encryption": settings.encryption,
+    "--archive-kms-key": settings.kmsKey,
+  }).flatMap(([flag, value]) => (value === undefined || value === "" ? [] : [flag, value]));
+  return [location, ...flags].map(shellWord).join(" ");
+}
+
+/** `"proglog COMMAND LOCATION FLAGS"`, with its quotes. */
+export function commandText(command: string, place: Place, flags: string): string {
+  return `"proglog ${command} ${place.commandWords ?? shellWord(place.location)} ${flags}"`;
+}
+
+export function isTarName(location: string): boolean {
+  return !/^s3:\/\//i.test(location) && /\.tar$/i.test(location);
+}
+
+/** The steps that write `head` again, beginning in lower case. A rebuild never replaces a `head`. */
+export function rebuildSteps(place: Place, { hasHead }: { readonly hasHead: boolean }): string {
+  const isTar = isTarName(place.location);
+  const rebuilt = isTar ? { location: "DIRECTORY" } : place;
+  return [
+    ...(isTar ? ["unpack the tar file into a directory"] : []),
+    ...(hasHead ? ["move head and each head.NUMBER out of the archive"] : []),
+    `run ${commandText("archive verify", rebuilt, "--rebuild")}`,
+  ].join(", then ");
+}

@@ -1,0 +1,651 @@
+// Generated from proto/cluster/v1/cluster.proto by `npm run generate`. Do not edit.
+
+import type { GroupPosition } from "../topic.ts";
+
+export type MemberRole = "voter" | "learner";
+
+export type ArchiveState = "standby" | "archiving" | "retrying" | "stopped";
+
+export type CompactionState = "enabled" | "disabled";
+
+/** The clients that use the name of a group. */
+export type GroupKind = "kafka" | "consumer";
+
+/** Which records wait for each other: those of one key, those of one partition, or none. */
+export type GroupOrder = "key" | "partition" | "none";
+
+export type GetStatusRequest = object;
+
+export interface RetentionSettings {
+  /** The approximate maximum size of the topic; 0: unlimited. */
+  readonly retentionBytes: number;
+  /** The maximum age of records; 0: unlimited. */
+  readonly retentionMs: number;
+}
+
+export interface ClusterMember {
+  readonly name: string;
+  readonly isLeader: boolean;
+  readonly rpcAddress: string;
+  readonly replicaId: number;
+  readonly role: MemberRole;
+  /** The last index that the member is known to have. Only the leader knows it for other members. */
+  readonly matchedIndex: number | undefined;
+  /** The time since the member was last heard from. Only the leader knows it for other members. */
+  readonly silentMs: number | undefined;
+}
+
+/** The continuous archive, as the answering server sees it. */
+export interface ArchiveStatus {
+  /** Without credentials. */
+  readonly location: string;
+  /** `standby`: the server is not the leader. `stopped`: only an operator can resolve `problem`. */
+  readonly state: ArchiveState;
+  /** The last index that is known to be in the archive; 0: none. */
+  readonly archivedIndex: number;
+  /** The age of the oldest committed entry that is not archived. Only the leader knows it. */
+  readonly lagMs: number | null;
+  /** The last failure, unless a success has followed it. */
+  readonly problem: string | null;
+}
+
+export interface StatusWarning {
+  /** Stable, such as no-leader or disk-low. */
+  readonly code: string;
+  readonly severity: "warning" | "critical";
+  /** What is wrong. */
+  readonly message: string;
+  /** What to do. */
+  readonly advice: string;
+}
+
+/** All topics together, `default` included, on the answering server. */
+export interface Storage {
+  readonly topics: number;
+  readonly partitions: number;
+  /** The size of its segments. */
+  readonly sizeBytes: number;
+  /** Its setting `retention-total-bytes`; 0: no limit. */
+  readonly retentionTotalBytes: number;
+}
+
+export interface ClusterStatus {
+  readonly clusterName: string;
+  readonly clusterId: string;
+  /** The server that answers: the leader, or the called server if it knows no leader. */
+  readonly answeredBy: string;
+  /** Empty if no leader is known. */
+  readonly leader: string;
+  /** The answering server has lost data and is being repaired. */
+  readonly damaged: boolean;
+  readonly term: number;
+  readonly commitIndex: number;
+  readonly lastIndex: number;
+  /** Of the topic `default`: the lowest offset that can be read, one past the highest, and its retention. */
+  readonly lowest: number;
+  readonly next: number;
+  readonly retention: RetentionSettings;
+  readonly members: readonly ClusterMember[];
+  /** Absent if the answering server has no continuous archive. */
+  readonly archive?: ArchiveStatus;
+  /** What needs attention on the answering server and, if that leads, in the cluster. */
+  readonly warnings?: readonly StatusWarning[];
+  /** Absent if the answering server is of release 0.2.0 or earlier. */
+  readonly storage?: Storage;
+}
+
+export type GetServerStatusRequest = object;
+
+export interface MemberStatus {
+  readonly name: string;
+  readonly role: MemberRole;
+  readonly isLeader: boolean;
+  readonly rpcAddress: string;
+  /** The committed entries that it lacks, if the leader has answered. */
+  readonly behindEntries: number | null;
+  /** The time since the leader has heard from it, if the leader has answered. */
+  readonly silentMs: number | null;
+}
+
+export interface DiskStatus {
+  readonly logBytes: number;
+  /** 2^53−1 if the file system does not tell it. */
+  readonly freeBytes: number;
+  /** Appends are rejected below this free space. */
+  readonly reserveBytes: number;
+}
+
+/** A histogram since the start of the server. Two of them give the quantiles of the time between. */
+export interface DurationCounts {
+  /** The upper bounds of the buckets. */
+  readonly boundsMs: readonly number[];
+  /** One more than the bounds, for longer durations. */
+  readonly counts: readonly number[];
+}
+
+/** Totals since the start of the server. Two answers give the rates between them. */
+export interface ServerActivity {
+  /** Records of clients that were committed in the whole cluster. */
+  readonly appendedRecords: number;
+  /** What this server has written to its log for them, and for the cluster's own state. */
+  readonly appendedBytes: number;
+  /** Records that this server has sent to readers. */
+  readonly readRecords: number;
+  /** Of the appends that clients sent to this server, until their answers. */
+  readonly appendLatency: DurationCounts;
+  readonly fsyncTime: DurationCounts;
+}
+
+export interface ServerStatus {
+  readonly clusterName: string;
+  readonly clusterId: string;
+  /** The server that answers. */
+  readonly server: string;
+  readonly version: string;
+  /** By its monotonic clock. It falls when the server restarts. */
+  readonly uptimeMs: number;
+  /** The leader, if one is known. */
+  readonly leader: string | null;
+  readonly term: number;
+  readonly commitIndex: number;
+  readonly members: readonly MemberStatus[];
+  readonly topics: number;
+  readonly partitions: number;
+  readonly disk: DiskStatus;
+  readonly activity: ServerActivity;
+  /** The archive of the leader, if it has the setting `archive`. */
+  readonly archive: ArchiveStatus | null;
+  /** Those of this server and of the leader, the critical ones first. */
+  readonly warnings: readonly StatusWarning[];
+}
+
+export interface GetPermissionsRequest {
+  /** At most 50. They need not exist. */
+  readonly topics?: readonly string[] | undefined;
+}
+
+export interface TopicPermissions {
+  readonly topic: string;
+  readonly produce: boolean;
+  readonly consume: boolean;
+  readonly administer: boolean;
+  /** Whether it may reset, redrive and delete groups of this topic. */
+  readonly changeGroups: boolean;
+}
+
+/** What the access list allows a client. */
+export interface ClientPermissions {
+  /** Empty if clients have no names. */
+  readonly subject: string;
+  /** Whether it may read the status. */
+  readonly monitor: boolean;
+  /** Whether there is any name with which it may create a topic. */
+  readonly createTopics: boolean;
+  /** For each topic that the request names, in that order. */
+  readonly topics: readonly TopicPermissions[];
+}
+
+export interface TransferLeadershipRequest {
+  /** The new leader. Empty: any voter that has caught up. */
+  readonly to?: string | undefined;
+}
+
+export interface TransferLeadershipResponse {
+  readonly leader: string;
+}
+
+export interface AddMemberRequest {
+  /** Required. */
+  readonly name: string;
+}
+
+export interface AddMemberResponse {
+  readonly member: ClusterMember;
+}
+
+export interface RemoveMemberRequest {
+  /** Required. */
+  readonly name: string;
+  /** Remove the server even if the remaining members have no reachable majority. */
+  readonly force?: boolean | undefined;
+}
+
+export type RemoveMemberResponse = object;
+
+export interface GetTopicTotalsRequest {
+  /** Only topics whose names begin with this. */
+  readonly prefix?: string | undefined;
+  /** Only topics whose names come after this one, to continue a list. */
+  readonly after?: string | undefined;
+  /** 0: as many as the server allows. */
+  readonly limit?: number | undefined;
+}
+
+/** A topic with the sums over its partitions. */
+export interface TopicTotals {
+  readonly name: string;
+  /** A UUID; a topic that is created again under the same name has another one. */
+  readonly id: string;
+  readonly settings: Readonly<Record<string, string>>;
+  /** Present if `cleanup.policy` has `compact`. `disabled`: no records are removed by key until the topic gets `compaction.enabled=true`. That value is reported here, and not in `settings`. */
+  readonly compaction?: CompactionState;
+  /** The server stores its own state there, and clients cannot change it. */
+  readonly isInternal: boolean;
+  readonly partitions: number;
+  /** The records that can be read. Markers and aborted records are left out, in part by an estimate. */
+  readonly records: number;
+  /** The offsets that were ever assigned. Two of them give the rate of appends. */
+  readonly appendedRecords: number;
+  /** The approximate size of its records. The log does not count it for `default`. */
+  readonly sizeBytes: number | null;
+}
+
+export interface TopicTotalsPage {
+  readonly topics: readonly TopicTotals[];
+  /** There are more topics after the last one. */
+  readonly more: boolean;
+}
+
+export interface CreateTopicRequest {
+  /** Required. */
+  readonly name: string;
+  /** 0 means 1. */
+  readonly partitions?: number | undefined;
+  /** With the names of Kafka's settings, such as retention.ms. */
+  readonly settings?: Readonly<Record<string, string>> | undefined;
+}
+
+export type CreateTopicResponse = object;
+
+export interface SetTopicRequest {
+  /** Required. */
+  readonly name: string;
+  /** The new number of partitions; 0 keeps it. It cannot decrease. */
+  readonly partitions?: number | undefined;
+  /** An empty value removes a setting. Others keep their values. */
+  readonly settings?: Readonly<Record<string, string>> | undefined;
+}
+
+export type SetTopicResponse = object;
+
+export interface DeleteTopicRequest {
+  /** Required. */
+  readonly name: string;
+  /** If not 0, the call fails unless the topic has this epoch, so a later topic with the name stays. 0.2.0 ignores it. */
+  readonly topicEpoch?: number | undefined;
+}
+
+export type DeleteTopicResponse = object;
+
+export interface TruncateTopicRequest {
+  /** Required. */
+  readonly name: string;
+}
+
+export interface TruncatedPartition {
+  readonly partition: number;
+  /** Its end at the time of the truncation. All records below this offset are deleted. */
+  readonly lowest: number;
+}
+
+export interface TruncatedTopic {
+  readonly partitions: readonly TruncatedPartition[];
+}
+
+export interface SetRetentionRequest {
+  /** Absent fields keep their values. */
+  readonly retentionBytes?: number | undefined;
+  readonly retentionMs?: number | undefined;
+}
+
+export type SetRetentionResponse = RetentionSettings;
+
+export interface DeleteBeforeRequest {
+  /** Required. */
+  readonly offset: number;
+  readonly partition?: number | undefined;
+}
+
+export interface DeleteBeforeResponse {
+  /** The lowest offset that can be read now. Only whole segments are deleted, so it may be lower than the requested offset. */
+  readonly lowest: number;
+}
+
+export interface EraseRecordsRequest {
+  /** Required. The first offset. */
+  readonly from: number;
+  /** The offset after the last one; 0: only one record. */
+  readonly to?: number | undefined;
+  readonly partition?: number | undefined;
+}
+
+export interface EraseRecordsResponse {
+  /** The tombstones that were appended, so that no former value of a key in a compacted topic is current again. They have the keys of erased records. Servers up to version 0.3.0 append none. */
+  readonly tombstones?: number;
+  /** The topic is not compacted, and a record had a key. A table of the topic shows the key's former value, if there is one. */
+  readonly mayRevive?: boolean;
+  /** The records are erased, but these sentences name a tombstone that is missing, or errors of consumers that may still quote them. */
+  readonly incomplete?: readonly string[];
+}
+
+export interface EraseKeyRequest {
+  /** Required. The empty key is a key too; records without a key are never erased. */
+  readonly key: Uint8Array | string;
+}
+
+/** Records that were erased before do not count. */
+export interface ErasedKey {
+  /** The erased records of the topic, with tombstones and those of open and aborted transactions. */
+  readonly records: number;
+  readonly deadLetters: number;
+  /** Erased records and dead letters that were deleted or compacted away before, and still stored. */
+  readonly removedRecords: number;
+  /** Empty if the erasure is complete. Otherwise, the places that may still have records of the key, as sentences. Remove the cause, and repeat the call. */
+  readonly incomplete: readonly string[];
+}
+
+export interface ListGroupsRequest {
+  /** Only groups whose names begin with this. */
+  readonly prefix?: string | undefined;
+  /** Only groups whose names come after this one, to continue a list. A name can be empty. */
+  readonly after?: string | undefined;
+  /** 0: as many as the server allows. */
+  readonly limit?: number | undefined;
+}
+
+/** For consumers, the numbers are sums over the topics of the name, and the members are the workers. */
+export interface GroupSummary {
+  readonly name: string;
+  readonly kind: GroupKind;
+  /** Kafka's name of the state, such as Stable or Empty. */
+  readonly state: string;
+  readonly members: number;
+  /** The sum over all partitions with a committed offset or a member. */
+  readonly lagRecords: number;
+  /** The subject in whose share of the table of groups it is. Empty if clients have no names, or if it is not known yet. */
+  readonly owner: string;
+  /** Its size in that share. */
+  readonly sizeBytes: number;
+  /** As in GroupTopic; 0 for Kafka clients. */
+  readonly waitingLanes: number;
+  readonly deadRecords: number;
+}
+
+export interface GroupPage {
+  readonly groups: readonly GroupSummary[];
+  /** There are more groups after the last one. */
+  readonly more: boolean;
+  /** Why the list lacks the groups of consumers: their state is damaged. Absent if it has them. */
+  readonly problem?: string;
+}
+
+export interface ListReadersRequest {
+  /** At most 50. They need not exist. */
+  readonly topics?: readonly string[] | undefined;
+}
+
+/** A group of consumers, or a group of Kafka clients that has committed an offset in the topic. */
+export interface TopicReader {
+  readonly topic: string;
+  readonly group: string;
+  readonly kind: GroupKind;
+  readonly lagRecords: number;
+}
+
+export interface TopicReaders {
+  /** By topic, in the order of the request, and then by group. */
+  readonly readers: readonly TopicReader[];
+  /** The topics that have more groups than the answer names. */
+  readonly incomplete: readonly string[];
+  /** Why the list lacks the groups of consumers: their state is damaged. Absent if it has them. */
+  readonly problem?: string;
+}
+
+export interface DescribeGroupRequest {
+  /** Required. */
+  readonly group: string;
+}
+
+export interface GroupMember {
+  readonly id: string;
+  /** The name of a static member. */
+  readonly instanceId: string | null;
+  readonly clientId: string;
+  readonly clientHost: string;
+}
+
+/** The first record of a lane. */
+export interface GroupLane {
+  readonly partition: number;
+  readonly offset: number;
+  /** The record is a dead letter that is handled again: `partition` and `offset` are those in `dead_topic`. */
+  readonly redriven: boolean;
+  /** The worker that has the lease. Without one, the lane waits. */
+  readonly worker: string | null;
+  /** The attempts that have failed, and the leases that have expired. */
+  readonly failures: number;
+  readonly expiries: number;
+  /** The time until the next attempt. */
+  readonly waitMs: number;
+  /** The time since the record was first leased. */
+  readonly ageMs: number;
+  /** The beginning of the last error, as the worker reported it. */
+  readonly error: string;
+}
+
+/** The state of consumers in one topic. A lane is the unfinished records that must keep their order. */
+export interface GroupTopic {
+  readonly topic: string;
+  readonly order: GroupOrder;
+  /** Those that have a lease, or have called recently. */
+  readonly workers: readonly string[];
+  readonly lagRecords: number;
+  readonly leasedRecords: number;
+  /** Lanes whose first record waits for its next attempt. */
+  readonly waitingLanes: number;
+  readonly deadTopic: string;
+  /** Dead letters that no redrive has covered. */
+  readonly deadRecords: number;
+  /** How long `dead_topic` is kept after a deletion of the group. Absent if that leaves it as it is. */
+  readonly deadKeptMs?: number;
+  /** Records that were erased, or removed by retention, before the group had finished them. */
+  readonly skippedRecords: number;
+  /** Those that are leased or wait, the oldest first. */
+  readonly lanes: readonly GroupLane[];
+}
+
+export interface GroupPartition {
+  readonly topic: string;
+  readonly partition: number;
+  /** The offset of the next record to process, if one is committed. */
+  readonly committed: number | null;
+  /** One past the highest committed record of the partition. */
+  readonly end: number;
+  /** The records from `committed`, or from the lowest offset, to `end`. Deleted records do not count. Only a server of release 0.2.0 omits it, if no offset is committed. */
+  readonly lagRecords: number | null;
+  /** The id of the member that has the partition, if one has it. */
+  readonly member: string | null;
+  /** Why consumers cannot get the records of the partition, if they cannot. */
+  readonly problem: string | null;
+}
+
+export interface GroupDetails {
+  readonly name: string;
+  readonly kind: GroupKind;
+  readonly state: string;
+  /** "consumer" for consumers. Empty for a group that has only committed offsets. */
+  readonly protocolType: string;
+  readonly lagRecords: number;
+  readonly members: readonly GroupMember[];
+  /** Only for consumers, by name. They have no `members`. */
+  readonly topics: readonly GroupTopic[];
+  /** By topic and partition: those with a committed offset, and those that a member has. */
+  readonly partitions: readonly GroupPartition[];
+  /** The number of members, partitions, topics, workers and lanes that are missing here, because the answer would be too large. */
+  readonly omitted: number;
+}
+
+export interface ResetGroupRequest {
+  /** Required. */
+  readonly group: string;
+  /** Can be empty if consumers use the name for only one topic. */
+  readonly topic?: string | undefined;
+  /** Absent: all partitions of the topic. */
+  readonly partition?: number | undefined;
+  /** `start`, `end`, an offset or a time. `none` deletes the committed offsets. Can be absent with `order`: each partition then continues at its lowest unfinished offset. */
+  readonly to?: GroupPosition | "none" | undefined;
+  /** The new order of a group of consumers. By default it stays. */
+  readonly order?: GroupOrder | undefined;
+}
+
+export interface ResetPartition {
+  readonly partition: number;
+  /** The offset that was committed before, if there was one. */
+  readonly oldOffset: number | null;
+  readonly newOffset: number;
+}
+
+export interface ResetGroupResponse {
+  readonly partitions: readonly ResetPartition[];
+  /** Empty from a server of release 0.2.0. */
+  readonly topic: string;
+}
+
+export interface DeleteGroupRequest {
+  /** Required. */
+  readonly group: string;
+}
+
+export type DeleteGroupResponse = object;
+
+export interface RedriveGroupRequest {
+  /** Required. */
+  readonly group: string;
+  /** Can be empty if the name has only one topic. */
+  readonly topic?: string | undefined;
+}
+
+export interface RedriveGroupResponse {
+  readonly topic: string;
+  /** The number of dead letters that the group will handle again. */
+  readonly records: number;
+}
+
+/** Names a record as GroupLane does. */
+export interface SkipRecordRequest {
+  /** Required. */
+  readonly group: string;
+  /** The topic of the group. Can be empty if the name has only one. */
+  readonly topic?: string | undefined;
+  /** Can be absent if there is only one. */
+  readonly partition?: number | undefined;
+  /** Required. */
+  readonly offset: number;
+  readonly redriven?: boolean | undefined;
+}
+
+export interface SkipRecordResponse {
+  /** The topic that has the dead letter. */
+  readonly deadTopic: string;
+}
+
+export interface ListTransactionsRequest {
+  /** Only transactions with records in this topic, and only its partitions. Empty: all. */
+  readonly inTopic?: string | undefined;
+  /** 0: as many as the server allows. */
+  readonly limit?: number | undefined;
+}
+
+export interface TransactionPartition {
+  readonly topic: string;
+  readonly partition: number;
+  /** Readers stop here while the transaction is open. */
+  readonly firstOffset: number;
+}
+
+export interface ListedTransaction {
+  readonly transactionalId: string;
+  /** The subject; empty if clients have no names. */
+  readonly owner: string;
+  readonly producerId: number;
+  readonly producerEpoch: number;
+  /** Tells it apart from other transactions of its id. */
+  readonly firstIndex: number;
+  readonly ageMs: number;
+  readonly timeoutMs: number;
+  /** It will commit offsets of a group. */
+  readonly hasOffsets: boolean;
+  /** The number of partitions in which it has records, and the first few. */
+  readonly partitionCount: number;
+  readonly partitions: readonly TransactionPartition[];
+}
+
+export interface OpenTransactions {
+  readonly transactions: readonly ListedTransaction[];
+  /** Including those beyond the limit. */
+  readonly total: number;
+}
+
+export interface AbortTransactionRequest {
+  /** Required. */
+  readonly transactionalId: string;
+  /** Aborts only this transaction of the id. 0: whichever is open. */
+  readonly firstIndex?: number | undefined;
+}
+
+export interface AbortTransactionResponse {
+  /** False if that transaction was not open. */
+  readonly aborted: boolean;
+}
+
+/** The request and the response of each method. */
+export interface ControlMethods {
+  /** The status of the cluster as the leader knows it; without a leader, as the called server knows it. */
+  GetStatus: { readonly request: GetStatusRequest; readonly response: ClusterStatus };
+  /** Returns the members of the cluster, the activity of the called server, and warnings. */
+  GetServerStatus: { readonly request: GetServerStatusRequest; readonly response: ServerStatus };
+  /** Returns what the access list allows the caller. It needs no permission. */
+  GetPermissions: { readonly request: GetPermissionsRequest; readonly response: ClientPermissions };
+  /** Transfers the leadership to another voter. Answers when that voter is the leader. */
+  TransferLeadership: { readonly request: TransferLeadershipRequest; readonly response: TransferLeadershipResponse };
+  /** Adds a server that gossip knows. It joins as a learner, and becomes a voter once it has caught up. */
+  AddMember: { readonly request: AddMemberRequest; readonly response: AddMemberResponse };
+  /** Removes a server from the cluster permanently. The removed server is notified and shuts down. */
+  RemoveMember: { readonly request: RemoveMemberRequest; readonly response: RemoveMemberResponse };
+  /** Lists the topics that the caller may use, with `default`, and with sums over their partitions. */
+  GetTopicTotals: { readonly request: GetTopicTotalsRequest; readonly response: TopicTotalsPage };
+  /** Creates a topic. Fails if it exists. */
+  CreateTopic: { readonly request: CreateTopicRequest; readonly response: CreateTopicResponse };
+  /** Changes the settings of a topic, or gives it more partitions. */
+  SetTopic: { readonly request: SetTopicRequest; readonly response: SetTopicResponse };
+  /** Deletes a topic with all its records. */
+  DeleteTopic: { readonly request: DeleteTopicRequest; readonly response: DeleteTopicResponse };
+  /** Deletes all records of a topic, and keeps the topic. All partitions are emptied at once, also of the records of open transactions. New records get the next offsets. */
+  TruncateTopic: { readonly request: TruncateTopicRequest; readonly response: TruncatedTopic };
+  /** Changes the retention of a topic on all servers. */
+  SetRetention: { readonly request: SetRetentionRequest; readonly response: SetRetentionResponse };
+  /** Deletes all records below an offset on all servers. */
+  DeleteBefore: { readonly request: DeleteBeforeRequest; readonly response: DeleteBeforeResponse };
+  /** Erases the content of records on all servers. They keep their offsets and times, and have neither key nor value nor headers. */
+  EraseRecords: { readonly request: EraseRecordsRequest; readonly response: EraseRecordsResponse };
+  /** Erases all records of a key in all partitions of a topic, with their dead letters. It reads the whole topic, so allow for a long deadline. After a failure, repeat the call. */
+  EraseKey: { readonly request: EraseKeyRequest; readonly response: ErasedKey };
+  /** Lists the groups of consumers and of Kafka clients, by name. */
+  ListGroups: { readonly request: ListGroupsRequest; readonly response: GroupPage };
+  /** Lists the groups that read some topics, with their lag in each. */
+  ListReaders: { readonly request: ListReadersRequest; readonly response: TopicReaders };
+  /** Returns the members of a consumer group, its committed offsets, its lag and its lanes. */
+  DescribeGroup: { readonly request: DescribeGroupRequest; readonly response: GroupDetails };
+  /** Changes the committed offsets of a consumer group without members, so that its next consumers continue there. */
+  ResetGroup: { readonly request: ResetGroupRequest; readonly response: ResetGroupResponse };
+  /** Deletes a consumer group without members, with its committed offsets. If consumers use the name for several topics, delete each by ResetGroup with GROUP_POSITION_NONE. */
+  DeleteGroup: { readonly request: DeleteGroupRequest; readonly response: DeleteGroupResponse };
+  /** Lets a group of consumers handle its dead letters again, up to their present end. */
+  RedriveGroup: { readonly request: RedriveGroupRequest; readonly response: RedriveGroupResponse };
+  /** Makes the first record of a lane a dead letter now, so that the records behind it continue. */
+  SkipRecord: { readonly request: SkipRecordRequest; readonly response: SkipRecordResponse };
+  /** Lists the open transactions of Kafka's producers, the oldest first. */
+  ListTransactions: { readonly request: ListTransactionsRequest; readonly response: OpenTransactions };
+  /** Aborts an open transaction and fences its producer, as the timeout would. */
+  AbortTransaction: { readonly request: AbortTransactionRequest; readonly response: AbortTransactionResponse };
+}

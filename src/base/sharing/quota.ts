@@ -1,0 +1,46 @@
+import { shareOfFree } from "../limits.ts";
+import { Shares } from "./shares.ts";
+
+/**
+ * The part of its share that a subject uses; above 1, it has too much. `room` is what the other subjects
+ * have left. The share is used up when `used = part × (room − used)`, so the largest user is refused first,
+ * and leaves room for the next one, however many there are. Switches share their buffers by this rule:
+ * Choudhury and Hahne, "Dynamic queue length thresholds", 1998.
+ */
+export function shareRatio(used: number, room: number, part: number): number {
+  return room <= 0 ? Infinity : (used * (1 + part)) / (room * part);
+}
+
+/** The same for a subject that has `used` of the `total` in use. */
+export function usedRatio(
+  subject: string,
+  used: number,
+  max: number,
+  total: number,
+  part: number = shareOfFree,
+): number {
+  // Clients without names cannot be told apart, so they may take everything.
+  return subject === "" ? total / max : shareRatio(used, max - (total - used), part);
+}
+
+/** A limited amount that all subjects share by the rule of `shareRatio`. */
+export class Quota extends Shares {
+  readonly max: number;
+  readonly #part: number;
+
+  /** A subject may use `part` times what is still free. */
+  constructor(max: number, part: number = shareOfFree) {
+    super();
+    this.max = max;
+    this.#part = part;
+  }
+
+  /** The part of its share that a subject would use with `more`. */
+  ratioOf(subject: string, more = 0): number {
+    return usedRatio(subject, this.of(subject) + more, this.max, this.total + more, this.#part);
+  }
+
+  admits(subject: string, more: number): boolean {
+    return this.ratioOf(subject, more) <= 1;
+  }
+}

@@ -1,0 +1,92 @@
+/** The one way in which a limit that subjects share tells the operator that it has refused or dropped something. */
+import { ProglogError } from "../errors.ts";
+import type { ProglogErrorOptions } from "../errors.ts";
+import { labelsBy } from "../observer.ts";
+import type { Fields, Observer } from "../observer.ts";
+
+const DELETE_GROUPS = "Delete consumer groups that are not used, with proglog group delete.";
+const REPAIR = "Repair the handlers that fail: proglog group list shows their waiting keys.";
+
+/** The values of the label `limit`, and what an operator can do. `docs/monitoring.md` describes them. */
+const REMEDIES = {
+  connections: "Let the client reuse its connections, or raise the server's limit of open files.",
+  calls: "Let the client run fewer calls at once, or give the server more memory.",
+  call_memory: "Let the client read its answers sooner, or give the server more memory.",
+  read_memory: "Let clients read their answers sooner, or give the server more memory.",
+  password_checks: "Correct clients that log in again and again, or let them use SCRAM.",
+  pending_appends: "Let the client append more slowly, or use faster disks.",
+  compressed_appends: "Let the client send fewer compressed batches at once.",
+  forwarded_commands: "Let the client run fewer commands at once, or send them to the leader.",
+  peer_calls: "Find out why the called server answers slowly: look at its disk and its load.",
+  waiting_reads: "Let the client follow fewer partitions, or spread its readers over the servers.",
+  searches: "Let the client run fewer searches at once.",
+  backups: "Run fewer backups at once.",
+  partitions: "Delete topics that are not used.",
+  erased_ranges: "Delete old records, or shorten the retention.",
+  producers: "Let the client reuse its producers, or give them names.",
+  producer_batches: "Use fewer idempotent producers, or let each write to fewer partitions.",
+  transactional_ids: "Let the client keep its transactional ids when it restarts.",
+  open_transactions: "End transactions sooner: proglog transaction list shows the oldest.",
+  group_offsets: DELETE_GROUPS as string,
+  group_members: "Stop consumers that are not needed, or delete groups with proglog group delete.",
+  consumer_groups: DELETE_GROUPS as string,
+  consumer_partitions: DELETE_GROUPS as string,
+  consumer_polls: "Stop workers that are not needed.",
+  consumer_calls: "Use fewer workers with a higher concurrency.",
+} as const;
+
+export type SharedLimit = keyof typeof REMEDIES;
+/** Without room for lanes, keys wait, and nothing is refused. */
+export type SharedTable = SharedLimit | "consumer_lanes";
+
+export function remedyFor(limit: SharedTable): string {
+  return limit === "consumer_lanes" ? REPAIR : REMEDIES[limit];
+}
+
+export const LIMIT_REACHED = "limit.reached";
+
+const BY_LIMIT = labelsBy("limit");
+
+/** Creates the counters with the value 0, so that an alert detects the first increase. */
+export function expectLimits(observer: Observer): void {
+  for (const limit of Object.keys(REMEDIES))
+    observer.count("limit_reached_total", 0, BY_LIMIT(limit));
+}
+
+/**
+ * `subject` has lost something. `dropped` names what it had; without it, a request was refused. Call this for
+ * each case: the server's observer limits the rate of the event, and keeps it for the status.
+ */
+export function reportLimit(
+  observer: Observer,
+  limit: SharedLimit,
+  subject: string | undefined,
+  dropped?: string,
+): void {
+  observer.count("limit_reached_total", 1, BY_LIMIT(limit));
+  const fields: Fields = { limit, subject: subject || "anonymous", dropped };
+  observer.log("warn", LIMIT_REACHED, fields);
+}
+
+/** The refusal by a limit, with its name in the detail `limit`. Pass it to `reported`. */
+export function limitError(
+  limit: SharedLimit,
+  message: string,
+  { details, notAppended = false }: ProglogErrorOptions = {},
+): ProglogError {
+  return new ProglogError("RESOURCE_EXHAUSTED", message, {
+    details: Object.assign({ limit }, details),
+    notAppended,
+  });
+}
+
+/** Reports an error if it is from `limitError`, and returns it. Call it once, on the server with the limit. */
+export function reported<Caught>(
+  observer: Observer,
+  error: Caught,
+  subject: string | undefined,
+): Caught {
+  const limit = error instanceof ProglogError ? error.details["limit"] : undefined;
+  if (limit !== undefined) reportLimit(observer, limit as SharedLimit, subject);
+  return error;
+}

@@ -1,0 +1,100 @@
+import { shareOfFree } from "../limits.ts";
+import { Shares } from "./shares.ts";
+import { Turns } from "./turns.ts";
+
+export interface SemaphoreOptions {
+  /**
+   * The slots that one subject with a name can hold, so that its slow tasks leave some for others. Default:
+   * what a `Quota` gives to a subject alone, rounded up. So up to 3 slots have only turns: to keep one of
+   * them free would cost a single subject a third or half of its concurrency.
+   */
+  readonly perSubjectMax?: number;
+}
+
+interface Waiter {
+  readonly subject: string;
+  readonly slots: number;
+  readonly start: () => void;
+}
+
+/** Limits the number of concurrent tasks. Further tasks wait, and their subjects take turns. */
+export class Semaphore {
+  readonly #runningMax: number;
+  readonly #perSubjectMax: number;
+  readonly #running = new Shares();
+  readonly #waiters = new Turns<Waiter>();
+
+  constructor(runningMax: number, options: SemaphoreOptions = {}) {
+    this.#runningMax = runningMax;
+    this.#perSubjectMax =
+      options.perSubjectMax ?? Math.ceil((runningMax * shareOfFree) / (1 + shareOfFree));
+  }
+
+  /** The slots that a subject holds, and its tasks that wait. */
+  countOf(subject: string): number {
+    return this.#running.of(subject) + this.#waiters.lengthOf(subject);
+  }
+
+  /** Whether a further task is within the subject's share of `waitingMax`. The caller refuses it otherwise. */
+  mayWait(subject: string, waitingMax: number): boolean {
+    return this.#waiters.hasRoomFor(subject, waitingMax);
+  }
+
+  /** Runs `work` when it has its slots, and settles like it. */
+  async run<T>(work: () => Promise<T>, subject = "", slots = 1): Promise<T> {
+    const turn = this.acquire(subject, slots);
+    if (turn !== undefined) await turn;
+    try {
+      return await work();
+    } finally {
+      this.release(subject, slots);
+    }
+  }
+
+  /**
+   * Takes slots, immediately (undefined) or when they are free. They must be released with `release`,
+   * even if they came too late.
+   */
+  acquire(subject = "", slots = 1): Promise<void> | undefined {
+    if (this.#waiters.length === 0 && this.#isFree(slots) && this.#isInShare(subject, slots)) {
+      this.#running.add(subject, slots);
+      return undefined;
+    }
+    return new Promise((start) => {
+      this.#waiters.push(subject, { subject, slots, start });
+      this.#admit();
+    });
+  }
+
+  release(subject = "", slots = 1): void {
+    this.#running.add(subject, -slots);
+    this.#admit();
+  }
+
+  #admit(): void {
+    const waiters = this.#waiters;
+    for (let passed = 0; passed < waiters.subjectCount;) {
+      const { subject, slots, start } = waiters.peek() as Waiter;
+      if (!this.#isInShare(subject, slots)) {
+        waiters.pass();
+        passed += 1;
+        continue;
+      }
+      // No task passes the one whose turn it is, so a large one cannot starve.
+      if (!this.#isFree(slots)) return;
+      waiters.shift(slots);
+      this.#running.add(subject, slots);
+      passed = 0;
+      start();
+    }
+  }
+
+  #isFree(slots: number): boolean {
+    return this.#running.total + slots <= this.#runningMax;
+  }
+
+  #isInShare(subject: string, slots: number): boolean {
+    const held = this.#running.of(subject);
+    return subject === "" || held === 0 || held + slots <= this.#perSubjectMax;
+  }
+}

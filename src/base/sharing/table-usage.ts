@@ -1,0 +1,53 @@
+import { tableNearlyFullRatio } from "../limits.ts";
+import type { Labels, Observer } from "../observer.ts";
+import { remedyFor } from "./reached-limits.ts";
+import type { SharedTable } from "./reached-limits.ts";
+
+/** The event is repeated only after the usage was below this ratio. */
+const RELIEVED_RATIO = 0.7;
+
+/** The metric and the warning of a table that has a limit, and that all clients share. */
+export class TableUsage {
+  readonly #observer: Observer;
+  readonly #table: SharedTable;
+  readonly #labels: Labels;
+  #hasWarned = false;
+
+  constructor(observer: Observer, table: SharedTable) {
+    this.#observer = observer;
+    this.#table = table;
+    this.#labels = { table };
+  }
+
+  /**
+   * Sets the gauge; undefined removes it, as when this server no longer has the table. Call this
+   * also when the table grows, because a server may never be asked for its metrics.
+   *
+   * The functions are called only for the warning. `ratioOf` returns the part of the table's
+   * capacity that a subject uses.
+   */
+  report(
+    usedRatio: number | undefined,
+    largestSubject?: () => string | undefined,
+    ratioOf?: (subject: string) => number,
+  ): void {
+    const ratio = usedRatio === undefined ? undefined : Math.min(1, usedRatio);
+    this.#observer.gauge("table_used_ratio", ratio, this.#labels);
+    if (ratio === undefined || ratio < RELIEVED_RATIO) this.#hasWarned = false;
+    if (ratio === undefined || ratio < tableNearlyFullRatio || this.#hasWarned) return;
+    this.#hasWarned = true;
+    const subject = largestSubject?.();
+    const subjectRatio = subject === undefined ? undefined : ratioOf?.(subject);
+    this.#observer.log("warn", "table.nearly-full", {
+      table: this.#table,
+      usedRatio: rounded(ratio),
+      subject: subject === "" ? "anonymous" : subject,
+      subjectRatio: subjectRatio === undefined ? undefined : rounded(subjectRatio),
+      remedy: remedyFor(this.#table),
+    });
+  }
+}
+
+function rounded(ratio: number): number {
+  return Math.round(ratio * 100) / 100;
+}

@@ -1,0 +1,122 @@
+import { Deque } from "../deque.ts";
+import { usedRatio } from "./quota.ts";
+
+interface Line<T> {
+  subject: string;
+  readonly items: Deque<T>;
+  /** The turns that it has used in advance. */
+  used: number;
+}
+
+/**
+ * A queue in which subjects take turns, and the items of each subject keep their order. So the wait of a
+ * subject depends on the number of other subjects, and not on the number of their items.
+ *
+ * Costs are given in turns. A subject continues until it has used one, and sits out those that it has
+ * used beyond it (surplus round robin).
+ */
+export class Turns<T> {
+  readonly #lines = new Map<string, Line<T>>();
+  /** The subjects with items. The first has the turn. */
+  readonly #order = new Deque<Line<T>>();
+  /** A busy queue is emptied often, and should not grow a new buffer each time. */
+  #spare: Line<T> | undefined;
+  #length = 0;
+
+  get length(): number {
+    return this.#length;
+  }
+
+  get subjectCount(): number {
+    return this.#order.length;
+  }
+
+  /** Whether a further item is within the subject's share of a queue for `lengthMax` items. */
+  hasRoomFor(subject: string, lengthMax: number): boolean {
+    return usedRatio(subject, this.lengthOf(subject) + 1, lengthMax, this.#length + 1) <= 1;
+  }
+
+  lengthOf(subject: string): number {
+    return this.#lines.get(subject)?.items.length ?? 0;
+  }
+
+  push(subject: string, item: T): void {
+    this.#lineOf(subject).items.push(item);
+    this.#length += 1;
+  }
+
+  /** Adds an item before the others of its subject. */
+  unshift(subject: string, item: T): void {
+    this.#lineOf(subject).items.unshift(item);
+    this.#length += 1;
+  }
+
+  /** The next item. It changes only by `shift`, `charge`, `pass`, and `unshift` for its subject. */
+  peek(): T | undefined {
+    return this.#order.peek()?.items.peek();
+  }
+
+  lastOf(subject: string): T | undefined {
+    return this.#lines.get(subject)?.items.peekLast();
+  }
+
+  shift(cost = 1): T | undefined {
+    const line = this.#order.peek();
+    if (line === undefined) return undefined;
+    const item = line.items.shift();
+    this.#length -= 1;
+    if (line.items.length > 0) this.charge(cost);
+    else {
+      this.#order.shift();
+      this.#lines.delete(line.subject);
+      this.#spare = line;
+      this.#advance();
+    }
+    return item;
+  }
+
+  /** Counts work for the next item, which stays in the queue. */
+  charge(cost: number): void {
+    const line = this.#order.peek();
+    if (line === undefined || this.#order.length === 1) return;
+    line.used += cost;
+    this.#advance();
+  }
+
+  /** Gives the turn to the next subject, because the next item cannot be served now. */
+  pass(): void {
+    const line = this.#order.shift();
+    if (line !== undefined) this.#order.push(line);
+  }
+
+  /** The oldest item of each subject. */
+  *firsts(): Generator<T, void> {
+    for (const { items } of this.#order) yield items.peek() as T;
+  }
+
+  /** By subject, not in the order of the turns. */
+  *[Symbol.iterator](): Generator<T, void> {
+    for (const { items } of this.#order) yield* items;
+  }
+
+  #advance(): void {
+    for (let line = this.#order.peek(); line !== undefined && line.used >= 1;) {
+      line.used = this.#order.length === 1 ? 0 : line.used - 1;
+      this.pass();
+      line = this.#order.peek();
+    }
+  }
+
+  #lineOf(subject: string): Line<T> {
+    const first = this.#order.peek();
+    let line = first?.subject === subject ? first : this.#lines.get(subject);
+    if (line !== undefined) return line;
+    line = this.#spare ?? { subject, items: new Deque<T>(), used: 0 };
+    this.#spare = undefined;
+    line.subject = subject;
+    line.used = 0;
+    this.#lines.set(subject, line);
+    this.#order.push(line);
+    return line;
+  }
+}

@@ -1,0 +1,63 @@
+import { onAbort, throwIfAborted } from "./abort.ts";
+import { type Clock, foregroundClock } from "./clock.ts";
+import { timerMsMax } from "./limits.ts";
+
+/** Resolves after `ms`, or as soon as the signal is aborted. Never rejects. */
+export function sleep(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
+  if (signal?.aborted === true) return Promise.resolve();
+  return new Promise((resolve) => {
+    const end = (): void => {
+      cancel();
+      release();
+      resolve();
+    };
+    const cancel = clock.after(ms, end);
+    const release = onAbort(signal, end);
+  });
+}
+
+/** The wait of a client's call: it keeps the process alive, and rejects if the signal is aborted. */
+export async function pause(ms: number, signal?: AbortSignal): Promise<void> {
+  await sleep(foregroundClock, ms, signal);
+  throwIfAborted(signal);
+}
+
+/** Settles like `work`, or resolves with undefined after `ms`. The work continues then. */
+export function within<T>(clock: Clock, ms: number, work: Promise<T>): Promise<T | undefined> {
+  return new Promise((resolve, reject) => {
+    const cancel = clock.after(ms, () => resolve(undefined));
+    void work.then(resolve, reject).finally(cancel);
+  });
+}
+
+/** A promise with its `resolve` and `reject`. A rejection without a handler is ignored. */
+export class Deferred<T> {
+  readonly promise: Promise<T>;
+  resolve!: (value: T | Promise<T>) => void;
+  reject!: (error: Error) => void;
+
+  constructor() {
+    this.promise = new Promise<T>((resolve, reject) => {
+      this.resolve = resolve;
+      this.reject = reject;
+    });
+    this.promise.catch(() => undefined);
+  }
+}
+
+/** Enough to reach every maximum. Without a bound, a minimum of 0 would end as `0 * Infinity`. */
+const DOUBLINGS_MAX = 40;
+
+/**
+ * The delay after a number of failures in a row: `msMin` after the first, and twice as long after
+ * each further one, up to `msMax`. The caller adds jitter from its own source of randomness.
+ */
+export function backoffMs(failures: number, msMin: number, msMax: number): number {
+  return Math.min(msMax, msMin * 2 ** Math.min(Math.max(0, failures - 1), DOUBLINGS_MAX));
+}
+
+/** Keeps the process alive, which the timers of a `Clock` do not, until the result is called. */
+export function keepAlive(): () => void {
+  const timer = setInterval(() => undefined, timerMsMax);
+  return () => clearInterval(timer);
+}

@@ -1,0 +1,117 @@
+/** `proglog cluster erase`. */
+import { Option } from "commander";
+import type { Command } from "commander";
+import { decodeBase64 } from "../../api/index.ts";
+import { ALL_PARTITIONS, DEFAULT_TOPIC, ProglogError } from "../../base/index.ts";
+import { wholeNumber } from "../client-options.ts";
+import type { PartitionsChoice } from "../client-options.ts";
+import * as limits from "../limits.ts";
+import { addPartitionOptions, findPartition } from "../one-partition.ts";
+import { addOperatorCommand, clientOf } from "../operator.ts";
+import type { OperatorOptions } from "../operator.ts";
+import { counted, rangeInWords } from "../output/words.ts";
+import type { Context, Run } from "../run.ts";
+
+type EraseOptions = Omit<OperatorOptions, "partition"> &
+  PartitionsChoice & { readonly key?: string; readonly keyBase64?: string };
+
+export function defineErase(parent: Command, run: Run): void {
+  const command = addOperatorCommand(
+    { parent, run },
+    "erase",
+    "erase the content of all records of a key, or of records by their offsets, on all servers",
+    (context, options: EraseOptions, words) => {
+      const { key: text, keyBase64 } = options;
+      const key = keyBase64 === undefined ? text : decodeBase64(keyBase64, "--key-base64");
+      return key === undefined
+        ? eraseRange(context, options, words)
+        : eraseKey(context, options, key);
+    },
+  )
+    .argument("[offset]", "offset of the record", wholeNumber(0))
+    .argument("[end]", "first offset after the records to erase", wholeNumber(1))
+    .option("-k, --key <text>", "erase this key in all partitions, with its dead letters")
+    .addOption(
+      new Option("--key-base64 <bytes>", "the same for a key that is no text").conflicts("key"),
+    )
+    .hook("preAction", checkChoice)
+    .addHelpText(
+      "after",
+      "\nThe records keep their offsets and times. Their content cannot be read any more, and leaves the\n" +
+        "disks of the servers and the archive later, usually within ten minutes. `proglog topic list` and the\n" +
+        "metric proglog_log_pending_erasures show what is left. Mirrors, exports and tar files keep the content.\n" +
+        "If the command fails, run it again.",
+    );
+  addPartitionOptions(command);
+  // The server may read a whole topic.
+  const timeoutSeconds = limits.erasureTimeoutMs / 1_000;
+  command.options.find(({ long }) => long === "--timeout")?.default(timeoutSeconds);
+  command.setOptionValueWithSource("timeout", timeoutSeconds, "default");
+}
+
+function checkChoice(command: Command): void {
+  const { key, keyBase64, partition = ALL_PARTITIONS } = command.opts<EraseOptions>();
+  const hasKey = (key ?? keyBase64) !== undefined;
+  if (hasKey === command.args.length > 0) command.error("error: give either an offset or --key");
+  if (hasKey && partition !== ALL_PARTITIONS)
+    command.error("error: a key is erased in all partitions: leave out --partition");
+  // A variable that is not set must not look like a successful erasure.
+  if (key === "")
+    command.error('error: --key is empty. To erase the empty key, use --key-base64 ""');
+}
+
+async function eraseRange(
+  context: Context,
+  options: EraseOptions,
+  [first = "", end]: readonly string[],
+): Promise<void> {
+  const from = Number(first);
+  const to = end === undefined ? from + 1 : Number(end);
+  await using client = clientOf(context, options, options.topic);
+  const { topic, partition } = await findPartition(context, options);
+  const { signal, out } = context;
+  const erased = await client.ask("EraseRecords", { from, to, partition }, { signal });
+  const { tombstones, mayRevive = false, incomplete = [] } = erased;
+  for (const problem of incomplete) context.terminal.warn(problem);
+  if (context.json) {
+    out.json({ topic, partition, from, to, ...erased });
+    return;
+  }
+  out.line(`${topic}, partition ${partition}: the content of ${rangeInWords(from, to)} is erased`);
+  if (mayRevive)
+    context.terminal.say(
+      `a table of ${topic} now shows the former value of the key, if it has one: --key erases all of them`,
+    );
+  if (tombstones === undefined) return;
+  context.terminal.say(
+    `appended ${counted(tombstones, "tombstone")}, so that no former value is current again. A tombstone has the key: --key erases that too`,
+  );
+}
+
+async function eraseKey(
+  context: Context,
+  options: EraseOptions,
+  key: string | Uint8Array,
+): Promise<void> {
+  const { topic = DEFAULT_TOPIC } = options;
+  const { signal, out } = context;
+  await using client = clientOf(context, options, options.topic);
+  const erased = await client.ask("EraseKey", { key }, { signal });
+  const { records, deadLetters, removedRecords, incomplete } = erased;
+  const removed =
+    removedRecords === 0 ? "" : `, and ${removedRecords} that were deleted or compacted before`;
+  if (context.json) out.json({ topic, ...erased });
+  else
+    out.line(
+      `${topic}: erased ${counted(records, "record")} and ${counted(deadLetters, "dead letter")}${removed}`,
+    );
+  // A forgotten flag must not look like a successful erasure.
+  if (options.topic === undefined && records + deadLetters + removedRecords === 0)
+    context.terminal.warn(`only the topic ${topic} was searched: name another one with --topic`);
+  if (incomplete.length === 0) return;
+  for (const problem of incomplete) context.terminal.warn(problem);
+  throw new ProglogError(
+    "UNAVAILABLE",
+    "the erasure may be incomplete: remove the cause, and run the command again",
+  );
+}

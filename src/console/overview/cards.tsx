@@ -1,0 +1,174 @@
+/** The cards of the overview: the servers, the disk and the archive. */
+import type { VNode } from "preact";
+import { printable } from "../../base/index.ts";
+import type { ArchiveStatus, MemberStatus, ServerStatus } from "../../browser/index.ts";
+import {
+  Badge,
+  Card,
+  type Column,
+  Fact,
+  formatAge,
+  formatBytes,
+  formatCount,
+  None,
+  plural,
+  Printable,
+  Problem,
+  sentence,
+  Skeleton,
+  Table,
+  type Tone,
+} from "../kit/index.ts";
+import * as limits from "../limits.ts";
+import { usePoll } from "../state/poll.ts";
+import { log } from "../state/server.ts";
+
+type Listed = Pick<MemberStatus, "name" | "role" | "isLeader" | "rpcAddress">;
+
+const byName = (a: Listed, b: Listed): number =>
+  a.name.localeCompare(b.name, "en", { numeric: true });
+
+const IDENTITY: readonly Column<Listed>[] = [
+  { title: "Server", cell: ({ name }) => <Printable class="name" text={name} /> },
+  {
+    title: "Role",
+    width: "xs",
+    cell: ({ isLeader, role }) =>
+      isLeader ? (
+        <Badge tone="accent">Leader</Badge>
+      ) : (
+        <span class="muted">{role === "voter" ? "Follower" : "Learner"}</span>
+      ),
+  },
+  {
+    title: "Address",
+    hiddenOn: "phone",
+    cell: ({ rpcAddress }) => <Printable class="mono muted" text={rpcAddress} />,
+  },
+];
+
+function stateOf({ behindEntries, silentMs }: MemberStatus): VNode {
+  if (silentMs !== null && silentMs >= limits.silentMsMax) {
+    return <span class="row with-dot danger toned">Silent for {formatAge(silentMs)}</span>;
+  }
+  if (behindEntries === null) return <span class="row with-dot muted">Unknown</span>;
+  if (behindEntries > limits.behindEntriesMax)
+    return <span class="row with-dot warning toned">Catching up</span>;
+  return <span class="row with-dot good">In sync</span>;
+}
+
+const COLUMNS: readonly Column<MemberStatus>[] = [
+  ...IDENTITY,
+  { title: "State", width: "m", cell: stateOf },
+  {
+    title: "Behind",
+    width: "s",
+    isNumber: true,
+    hiddenOn: "phone",
+    cell: ({ isLeader, behindEntries }) =>
+      isLeader || behindEntries === null ? <None /> : plural(behindEntries, "entry", "entries"),
+  },
+];
+
+export function Servers({ status }: { readonly status: ServerStatus | undefined }): VNode {
+  const position = status && (
+    <span class="faint figures">
+      Term {formatCount(status.term)} · index {formatCount(status.commitIndex)}
+    </span>
+  );
+  return (
+    <Card title="Servers" actions={position}>
+      <Table
+        label="Servers"
+        columns={COLUMNS}
+        rows={status?.members.toSorted(byName)}
+        keyOf={({ name }) => name}
+      />
+    </Card>
+  );
+}
+
+/** What every client may know about the servers. */
+export function ListedServers(): VNode {
+  const { data, error } = usePoll(
+    "servers",
+    (signal) => log.servers({ signal }),
+    limits.statusPollMs,
+  );
+  if (data === undefined && error !== undefined) return <Problem error={error} />;
+  const rows = data?.servers.map((server) => ({ ...server, name: server.id })).sort(byName);
+  return (
+    <Card title="Servers">
+      <Table label="Servers" columns={IDENTITY} rows={rows} keyOf={({ name }) => name} />
+    </Card>
+  );
+}
+
+export function Disk({ status }: { readonly status: ServerStatus | undefined }): VNode {
+  const { logBytes = 0, freeBytes = 0, reserveBytes = 0 } = status?.disk ?? {};
+  const parts = [
+    { name: "used", title: "Log", bytes: logBytes },
+    { name: "free", title: "Available", bytes: Math.max(0, freeBytes - reserveBytes) },
+    { name: "reserved", title: "Reserve", bytes: Math.min(freeBytes, reserveBytes) },
+  ];
+  const allBytes = Math.max(1, logBytes + freeBytes);
+  return (
+    <Card
+      title="Disk"
+      actions={status && <span class="faint figures">on {printable(status.server)}</span>}
+    >
+      <div class="card-body">
+        <div class="meter">
+          {parts.map(({ name, bytes }) => (
+            <span key={name} class={name} style={{ width: `${(100 * bytes) / allBytes}%` }} />
+          ))}
+        </div>
+        <dl class="facts">
+          {parts.map(({ name, title, bytes }) => (
+            <Fact key={name} name={[<i class={name} />, title]}>
+              {status ? formatBytes(bytes) : <Skeleton />}
+            </Fact>
+          ))}
+        </dl>
+      </div>
+    </Card>
+  );
+}
+
+const STATES: Readonly<Record<ArchiveStatus["state"], readonly [string, Tone | undefined]>> = {
+  standby: ["Standby", undefined],
+  archiving: ["Archiving", "good"],
+  retrying: ["Retrying", "warning"],
+  stopped: ["Stopped", "danger"],
+};
+
+export function Archive({ archive }: { readonly archive: ArchiveStatus }): VNode {
+  const { location, state, archivedIndex, lagMs, problem } = archive;
+  const [text, tone] = STATES[state];
+  return (
+    <Card
+      title="Archive"
+      actions={
+        <Badge tone={tone} dot>
+          {text}
+        </Badge>
+      }
+    >
+      <div class="card-body">
+        <dl class="facts">
+          <Fact name="Lag">
+            {lagMs === null ? <None /> : lagMs === 0 ? "None" : formatAge(lagMs)}
+          </Fact>
+          <Fact name="Archived index">{formatCount(archivedIndex)}</Fact>
+          <div>
+            <dt>Location</dt>
+            <dd class="mono" title={printable(location)}>
+              {printable(location)}
+            </dd>
+          </div>
+        </dl>
+        {problem !== null && <p class="hint problem">{sentence(problem)}</p>}
+      </div>
+    </Card>
+  );
+}

@@ -1,0 +1,47 @@
+/**
+ * Compares the operator's API with a recording from the time when each codec, route and schema was
+ * written by hand. The recording does not change: the API may only grow.
+ */
+import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
+import { test } from "node:test";
+import type { ServerStatus } from "../../src/base/index.ts";
+import { OPENAPI } from "../../src/http/openapi/document.ts";
+import { observeMessage, observeOpenApi, observeRoutes } from "./observe.ts";
+
+interface Recording {
+  readonly messages: readonly (readonly [message: string, hex: string, seen: unknown])[];
+  /** What the cluster answers to the gateway. */
+  readonly answers: Readonly<Record<string, string>>;
+  readonly status: ServerStatus;
+  readonly routes: readonly (readonly [request: string, seen: unknown])[];
+  readonly openApi: Readonly<Record<string, readonly string[]>>;
+}
+
+const { messages, answers, status, routes, openApi } = JSON.parse(
+  readFileSync(new URL("../fixtures/released-api.json", import.meta.url), "utf8"),
+) as Recording;
+
+test("the messages of cluster.v1.Cluster keep their values and their bytes", () => {
+  assert.deepEqual(
+    messages.map(([message, hex]) => [message, hex, observeMessage(message, hex)]),
+    messages,
+  );
+});
+
+test("the routes for operators keep their answers to good and bad requests", async () => {
+  const requests = routes.map(([request]) => request);
+  const seen = await observeRoutes(requests, answers, status);
+  assert.deepEqual(
+    requests.map((request, at) => [request, seen[at]]),
+    routes,
+  );
+});
+
+test("the OpenAPI document keeps its operations, schemas, fields and statuses", () => {
+  const now = observeOpenApi(OPENAPI);
+  const lost = Object.entries(openApi).flatMap(([name, facts]) =>
+    facts.filter((fact) => now[name]?.includes(fact) !== true).map((fact) => `${name}: ${fact}`),
+  );
+  assert.deepEqual(lost, []);
+});
